@@ -140,7 +140,7 @@ impl Notes {
         let back = match event {
             Event::WorkFound { step, .. } => {
                 self.out_of_service.extend(taken_out(plan.step(*step)).map(str::to_string));
-                // The next step is probed before the end of this one is in the journal.
+                // A wait for applications ends with a checkpoint, so its node must already count as back.
                 brought_back(plan.step(*step))
             }
             Event::StepDone { step, .. } | Event::StepSkipped { step, .. } => brought_back(plan.step(*step)),

@@ -29,7 +29,7 @@ pub enum Moment {
 /// Tests the nodes for one process of a run. All steps share it.
 #[async_trait]
 pub trait NodeTests: Any + Send + Sync {
-    /// Learns of an event of the run, after it is in the journal.
+    /// Learns of an event of the run, before any step that follows it is probed.
     fn note(&self, event: &Event);
 
     /// Returns the node that needs a test before a step starts its work.

@@ -234,7 +234,7 @@ impl<'a> Driver<'a> {
                 let nodes = self.executor.joined_nodes().await;
                 // This changes no decision, so it is not an input of the scheduler.
                 if !nodes.is_empty() {
-                    self.events.push((self.now, Event::NodesJoined { nodes }));
+                    self.collect(Event::NodesJoined { nodes });
                 }
             }
 
@@ -244,17 +244,19 @@ impl<'a> Driver<'a> {
                 self.record()?;
                 let nodes = self.executor.lost_servers().await;
                 if !nodes.is_empty() {
-                    self.events.push((self.now, Event::ServersLost { nodes }));
+                    self.collect(Event::ServersLost { nodes });
                 }
             }
 
             // After a resume, cordon the broken nodes that the run leaves out. Otherwise each drain would send them more pods.
             let is_resumed = matches!(event, Event::RunResumed { .. });
-            self.events.push((self.now, event));
+            self.collect(event);
             if is_resumed && !self.executor.session.inventory.excluded.is_empty() {
                 self.record()?;
                 let cordoned = self.executor.cordon_broken_nodes(self.scheduler).await;
-                self.events.extend(cordoned.into_iter().map(|event| (self.now, event)));
+                for event in cordoned {
+                    self.collect(event);
+                }
             }
 
             if self.events.len() >= MAX_EVENTS {
@@ -262,6 +264,14 @@ impl<'a> Driver<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Queues an event for the journal. The next probe starts before the sync, and must know whether a checkpoint is due.
+    fn collect(&mut self, event: Event) {
+        if let Some(tests) = &self.executor.node_tests {
+            tests.note(&event);
+        }
+        self.events.push((self.now, event));
     }
 
     /// A probe changes nothing, so it does not have to wait for the disk. If it needs no I/O, its answer is
@@ -286,9 +296,6 @@ impl<'a> Driver<'a> {
         for (at, event) in self.events.drain(..) {
             if let Some(applications) = &self.executor.applications {
                 applications.note(&event);
-            }
-            if let Some(tests) = &self.executor.node_tests {
-                tests.note(&event);
             }
             (self.sink)(at, &event);
             if let Event::RunFinished { outcome } = event {
