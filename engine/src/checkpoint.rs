@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::Event;
 use crate::node_test::Facts;
-use crate::plan::{Plan, ScopeId, Step, StepId, service};
+use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
 use crate::problem::Finding;
 
 /// The group of facts with the workloads. Each value begins with the number of Ready pods.
@@ -44,12 +44,16 @@ pub struct Notes {
     pub regressed: Vec<Finding>,
     /// Whether the run has gone on without a pause since it took the baseline.
     pub(crate) is_fresh: bool,
+    /// Whether the run has waited for an approval or a canary soak since the last passed checkpoint.
+    pub(crate) is_stale: bool,
     /// The nodes that the run has cordoned, stopped or deleted.
     pub(crate) out_of_service: BTreeSet<String>,
     /// The canaries of each `each`: its first lanes with a change.
     canaries: BTreeMap<ScopeId, BTreeSet<ScopeId>>,
     /// The last change of a canary, until a checkpoint passes.
     pub(crate) unchecked_canary: Option<StepId>,
+    /// The `each` blocks whose canaries have changed, until their soak is over.
+    soaking: BTreeSet<ScopeId>,
     /// The number of opened lanes of each `each`.
     pub(crate) opened: BTreeMap<ScopeId, usize>,
     /// The soaks that have begun, each with whether only its checkpoint is left.
@@ -80,7 +84,14 @@ impl Notes {
             Event::ScopeOpened { scope } => {
                 if let Some(each) = plan.each_of(*scope) {
                     *self.opened.entry(each).or_default() += 1;
+                    if !self.needs_canary(plan, each) && self.soaking.remove(&each) {
+                        self.is_stale = true;
+                    }
                 }
+            }
+            // An approval in each lane would make the cost grow with workloads times nodes.
+            Event::ApprovalGiven { gate, .. } if self.has_begun && !is_in_lane(plan, *gate) => {
+                self.is_stale = true
             }
             Event::NodeLeftOut { node, .. } => {
                 for lanes in self.canaries.values_mut() {
@@ -102,6 +113,7 @@ impl Notes {
         self.unchecked.clear();
         self.regressed.clear();
         self.unchecked_canary = None;
+        self.is_stale = false;
 
         if checked.baseline.is_some() {
             self.baseline.clone_from(&checked.baseline);
@@ -124,6 +136,9 @@ impl Notes {
         if let Some((each, lane)) = self.canary_lane(plan, step) {
             self.canaries.entry(each).or_default().insert(lane);
             self.unchecked_canary = Some(step);
+            if plan.lanes(each).is_some_and(|lanes| lanes.soak > 0) {
+                self.soaking.insert(each);
+            }
         }
     }
 
@@ -131,9 +146,13 @@ impl Notes {
     pub(crate) fn canary_lane(&self, plan: &Plan, step: StepId) -> Option<(ScopeId, ScopeId)> {
         let lane = plan.outer_lane(plan.step(step).scope)?;
         let each = plan.each_of(lane)?;
-        let known = self.canaries.get(&each);
-        let has_room = known.map_or(0, BTreeSet::len) < plan.lanes(each)?.canary;
-        if has_room || known.is_some_and(|lanes| lanes.contains(&lane)) { Some((each, lane)) } else { None }
+        let is_known = self.canaries.get(&each).is_some_and(|lanes| lanes.contains(&lane));
+        if is_known || self.needs_canary(plan, each) { Some((each, lane)) } else { None }
+    }
+
+    fn needs_canary(&self, plan: &Plan, each: ScopeId) -> bool {
+        let known = self.canaries.get(&each).map_or(0, BTreeSet::len);
+        plan.lanes(each).is_some_and(|lanes| known < lanes.canary)
     }
 
     fn follow_service(&mut self, plan: &Plan, event: &Event) {
@@ -158,6 +177,14 @@ impl Notes {
 pub(crate) fn is_change(step: &Step) -> bool {
     let upgrades = service::upgraded_server(step).or(step.upgraded_group()).is_some();
     (step.touches_cluster() && !step.only_downloads()) || (step.can_change() && upgrades)
+}
+
+fn is_in_lane(plan: &Plan, gate: Gate) -> bool {
+    let scope = match gate {
+        Gate::Step(step) => plan.step(step).scope,
+        Gate::Scope(scope) => scope,
+    };
+    plan.outer_lane(scope).is_some()
 }
 
 fn taken_out(step: &Step) -> Option<&str> {

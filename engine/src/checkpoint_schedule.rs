@@ -85,7 +85,10 @@ impl Schedule {
             return !notes.unchecked.is_empty();
         }
         let step = plan.step(id);
-        if !step.changes() || step.changed_node().or(step.upgraded_group()).is_none() {
+        // A change of the whole cluster can also close a rollback window.
+        let follows_delay = notes.is_stale && is_change(step);
+        let changes_node = step.changed_node().or(step.upgraded_group()).is_some();
+        if !step.changes() || !(changes_node || follows_delay) {
             return false;
         }
 
@@ -97,7 +100,7 @@ impl Schedule {
         let follows_run = notes.inherited && !self.cluster_wide.contains(&id);
         // A node whose turn has begun is completed first.
         let has_begun = notes.unchecked.last().is_some_and(|last| node_in_turn(plan, *last) == node);
-        (follows_server || follows_canary || follows_run) && !has_begun
+        (follows_server || follows_canary || follows_run || follows_delay) && !has_begun
     }
 
     /// Returns whether a checkpoint must pass before a step ends.

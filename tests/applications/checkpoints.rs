@@ -279,3 +279,28 @@ async fn a_custom_playbook_needs_no_wait_after_its_last_change() {
     let trial = Trial::of(&playbook, &with_servers(1), TARGET, |_| ()).await.with_faults("F77@w1").await;
     stopped_at_first_server(&trial, trial.begin().await, API);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_regression_during_the_canary_soak_stops_the_next_worker() {
+    let trial = Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("soak", "1h")], |_| ()).await;
+    let cluster = trial.run.cluster.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(1800)).await;
+        cluster.add(&[Fault::parse("F80@w1").unwrap()], &[]);
+    });
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.drained().iter().filter(|node| node.starts_with('w')).count(), 1);
+    trial.status_has(&["since its last checkpoint", "the scheduler places no pods"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_checkpoint_follows_the_approval_that_closes_the_rollback_window() {
+    let trial =
+        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("way_back", "1m")], |_| ()).await;
+    trial.expect(trial.begin().await, Outcome::Done);
+
+    let journal = trial.journal();
+    let (_, approved) = journal.split_once("approval_given").unwrap();
+    let (before_apply, _) = approved.split_once("kube-apiserver behaves like v1.33").unwrap();
+    assert!(before_apply.contains("cluster_checked"), "{before_apply}");
+}
