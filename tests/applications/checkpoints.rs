@@ -304,3 +304,18 @@ async fn a_checkpoint_follows_the_approval_that_closes_the_rollback_window() {
     let (before_apply, _) = approved.split_once("kube-apiserver behaves like v1.33").unwrap();
     assert!(before_apply.contains("cluster_checked"), "{before_apply}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_last_checkpoint_pauses_the_run() {
+    let playbook = CUSTOM.replace("    wait healthy control_plane\n", "");
+    let mut trial = Trial::of(&playbook, &with_servers(1), TARGET, |_| ()).await;
+    let working = trial.run.ports.kube.clone();
+    let world = trial.run.cluster.world.clone();
+    rights::refuse_if(&mut trial, http::StatusCode::SERVICE_UNAVAILABLE, move |address| {
+        address.contains("/apis/apps/v1/statefulsets") && new_servers(&lock(&world)) > 0
+    });
+    stopped_at_first_server(&trial, trial.begin().await, "cannot compare the cluster with its baseline");
+
+    trial.run.ports.kube = working;
+    trial.expect(trial.resume().await, Outcome::Done);
+}

@@ -162,7 +162,7 @@ pub enum Input {
     LaneAnswered(ScopeId, Result<bool, Failure>),
     /// The lane that opens next.
     LaneChosen(ScopeId),
-    /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed.
+    /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed or cannot be read.
     ClusterCompared(Option<String>),
     /// The driver has noted or measured something of the applications. The event goes into the journal.
     Observed(Box<Event>),

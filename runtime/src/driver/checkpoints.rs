@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use dsl::law::Law;
 use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::{Awaited, Failure, Finding, Reason, accepting};
@@ -76,12 +77,16 @@ impl Executor {
         waiting(Reason::default());
 
         let failure = result.err()?;
-        // No change is left to hold back, and the playbook may have stopped the API on purpose.
-        if !failure.is_regression {
+        let reason = format!("{}; {}", failure.message, failure.hint);
+        if failure.is_regression {
+            let accept = accepting(&Vec::from_iter(failure.findings.iter().map(Finding::name)));
+            return Some(format!("{reason}; or accept it: `kup resume {}`", accept.trim()));
+        }
+        // A step that lifts this law may have stopped the API on purpose.
+        if self.plan.step(change).allows(Law::OneControlPlaneAtATime) {
             record(Event::Warned { node: None, text: mask(&failure.message) });
             return None;
         }
-        let accept = accepting(&Vec::from_iter(failure.findings.iter().map(Finding::name)));
-        Some(format!("{}; {}; or accept it: `kup resume {}`", failure.message, failure.hint, accept.trim()))
+        Some(mask(&reason))
     }
 }
