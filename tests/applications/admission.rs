@@ -129,3 +129,19 @@ async fn without_impersonation_a_policy_about_the_creator_is_a_gap() {
     trial.expect(trial.begin().await, Outcome::Done);
     trial.status_has(&["a policy depends on who creates the pod"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_self_review_does_not_change_the_result() {
+    for (policy, outcome) in
+        [(Backend::OnlyAdministrators, Outcome::Paused), (Backend::OnlyControllers, Outcome::Done)]
+    {
+        let mut trial = expired(&[]).await;
+        trial.world(|world| set_webhook(world, policy));
+        rights::refuse_if(&mut trial, http::StatusCode::SERVICE_UNAVAILABLE, |address| {
+            address.contains("/selfsubjectreviews")
+        });
+        trial.expect(trial.begin().await, outcome);
+        assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
+        trial.status_lacks("admission is not tested");
+    }
+}

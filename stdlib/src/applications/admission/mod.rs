@@ -70,7 +70,9 @@ pub(super) async fn test(kube: &kube::Client, samples: &[Sample]) -> BTreeMap<St
         return samples.iter().map(|sample| (sample.workload.clone(), result.clone())).collect();
     }
 
-    let may_impersonate = user_name(kube, Some(REPLICA_SET_USER)).await == REPLICA_SET_USER;
+    // If the review fails, each dry run finds out whether kup may impersonate.
+    let seen_as = user_name(kube, Some(REPLICA_SET_USER)).await.or_log();
+    let may_impersonate = seen_as.is_none_or(|user| user == REPLICA_SET_USER);
     let tests: Vec<_> = samples.iter().map(|sample| test_one(kube, sample, may_impersonate)).collect();
     let answers: Vec<_> = futures::stream::iter(tests).buffered(AT_ONCE).collect().await;
     let mut results = BTreeMap::new();
@@ -104,7 +106,7 @@ async fn test_one(kube: &kube::Client, sample: &Sample, may_impersonate: bool) -
         Admission::Refused(words) if answer::is_of_policy(&words) => words,
         result => return Ok(Some(result)),
     };
-    if answer::is_about_creator(&words, &user_name(kube, None).await) {
+    if answer::is_about_creator(&words, &user_name(kube, None).await?) {
         return Ok(Some(Admission::Untested(format!("a policy depends on who creates the pod: {words}"))));
     }
     Ok(Some(Admission::Refused(format!("{words} ({AS_OWN_USER})"))))
@@ -162,12 +164,12 @@ async fn lacks_permission(kube: &kube::Client) -> bool {
     answer.is_some_and(|answer| answer["status"]["allowed"] == false)
 }
 
-/// Returns the user that the API server sees; empty if it does not tell.
-async fn user_name(kube: &kube::Client, impersonated: Option<&str>) -> String {
+/// Returns the user that the API server sees; empty if the review is forbidden or not served.
+async fn user_name(kube: &kube::Client, impersonated: Option<&str>) -> Result<String> {
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
     let asked = post(kube, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &review, impersonated);
-    let answer = api::call("read kup's user name", asked).await.or_log().unwrap_or_default();
-    answer["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_string()
+    let answer = if_available(api::call("read kup's user name", asked).await)?.unwrap_or_default();
+    Ok(answer["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_string())
 }
 
 #[runtime::boxed]
