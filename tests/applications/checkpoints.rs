@@ -155,8 +155,21 @@ async fn a_single_node_finds_a_regression_after_its_pods_have_returned() {
 
 #[test]
 fn the_proposed_downgrade_ends_the_regression() {
+    for fault in tier::sample(["F77@w1", "F78@w1", "F81@w1"], 1) {
+        follow_downgrade("1+2", fault);
+    }
+}
+
+#[test]
+fn a_node_test_does_not_block_the_downgrade_that_repairs_services() {
+    for nodes in tier::sample(["1+2", "1+0", "3+2"], 2) {
+        follow_downgrade(nodes, "F79@cp1");
+    }
+}
+
+fn follow_downgrade(nodes: &str, fault: &str) {
     let kup = Kup::new();
-    let paused = kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F77@w1 --yes").exits(3);
+    let paused = kup.run(&format!("upgrade v1.34.2 --sim {nodes}@v1.33.4 --fault {fault} --yes")).exits(3);
     let downgrade =
         paused.stderr.lines().find_map(|line| line.strip_prefix("to downgrade: kup ")).expect(&paused.stderr);
     let asked = kup.enter(&format!("{downgrade} --yes")).exits(3);

@@ -8,7 +8,7 @@ use engine::plan::{StepId, service};
 use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
-use stdlib::finding::MISSING_IMAGE;
+use stdlib::finding::{MISSING_IMAGE, NODE_TEST};
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -194,7 +194,18 @@ pub(crate) fn is_caused_by_upgrade(saved: &RunRecord) -> bool {
     if !unchecked.iter().any(|id| service::upgraded_server(saved.plan().step(*id)).is_some()) {
         return false;
     }
-    saved.unsolved_failures().iter().any(|(_, failed)| can_downgrade_help(&failed.failure))
+    // Without a second node, kup cannot tell a broken node from a broken cluster.
+    let is_single_node = saved.stored.inventory.nodes.len() == 1;
+    saved.unsolved_failures().iter().any(|(_, failed)| {
+        can_downgrade_help(&failed.failure) || (is_single_node && has_lost_services(&failed.failure))
+    })
+}
+
+fn has_lost_services(failure: &Failure) -> bool {
+    failure
+        .findings
+        .iter()
+        .any(|finding| NODE_TEST.is(finding) && finding.places.iter().any(|test| test == "api"))
 }
 
 fn can_downgrade_help(failure: &Failure) -> bool {

@@ -11,7 +11,9 @@ use super::facts::{
 use super::host_paths::HostPaths;
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
-use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, ports, recent, registries};
+use super::{
+    Tester, baseline, cluster, in_api, new_node, other_nodes, outcome, pod, ports, recent, registries,
+};
 use crate::finding::LOST_FLAG;
 use crate::scheduling::cordon::{CORDONED, LOST};
 use crate::verb::*;
@@ -132,9 +134,14 @@ impl Verdict {
         let (group, name) = &loss.fact;
         let elsewhere =
             if self.look.fails_elsewhere.contains(name) { Some("it fails on other nodes too") } else { None };
+        let is_cluster_wide = elsewhere.is_some() || cx.inventory.nodes.len() == 1;
         let (subject, excuse) = match *group {
             // No further node should be drained while the API or cluster DNS is down.
             TEST if !matches!(name.as_str(), API | DNS) => (facts::subject_of(name).to_string(), elsewhere),
+            TEST if is_cluster_wide && cluster::awaits_downgrade(cx, name) => (
+                facts::subject_of(name).to_string(),
+                Some("it fails cluster-wide, and the API server is not downgraded yet"),
+            ),
             NODE_PORT => (format!("NodePort {name}"), elsewhere),
             REGISTRY => {
                 (format!("the registry {}", loss.name), registries::excuse(cx, node, name, &self.look).await)

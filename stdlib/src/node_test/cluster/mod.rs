@@ -25,7 +25,7 @@ use engine::checkpoint::{Checked, WORKLOAD};
 use engine::checkpoint_schedule::Schedule;
 use engine::event::Event;
 use engine::node_test::Facts;
-use engine::plan::{StepId, service};
+use engine::plan::{Step, StepId, service};
 use runtime::applications::OnWait;
 use runtime::node_tests::Moment;
 use runtime::session::Session;
@@ -255,6 +255,22 @@ pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &Facts) -> Opti
     }
     // Without an answer, the node keeps the blame.
     refuse_regression(cx, of_node).await.err().filter(|failure| failure.is_regression)
+}
+
+/// Returns whether the run downgrades an API server, and a test did not pass before the run. Kubelets are downgraded first, so
+/// their node tests come before the repair.
+pub(super) fn awaits_downgrade(cx: &Context, test: &str) -> bool {
+    let Some(tester) = Tester::of(cx) else { return false };
+    let notes = tester.notes();
+    let Some(baseline) = &notes.cluster.baseline else { return false };
+    facts::get(baseline, TEST, test) != Some(OK)
+        && tester.plan.steps.iter().any(|step| downgrades_server(&cx.inventory, step))
+}
+
+fn downgrades_server(inventory: &Inventory, step: &Step) -> bool {
+    let server = service::upgraded_server(step).and_then(|name| inventory.nodes.get(name));
+    let Some(running) = server.and_then(|node| node.apiserver.as_ref()) else { return false };
+    step.changes() && step.args.values().any(|value| matches!(value, Value::Version(to) if to < running))
 }
 
 /// Says what the checkpoints cannot test. `gap` includes the reason.
