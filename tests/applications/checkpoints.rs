@@ -284,6 +284,7 @@ async fn the_first_new_server_keeps_a_pod_that_only_it_would_refuse() {
     let trial = upgrade(3, "F81@cp1").await;
     stopped_at_first_server(&trial, trial.begin().await, "violates PodSecurity");
     assert_eq!(trial.world(|world| ready(world, "probed-cp1")), 1);
+    trial.status_lacks("to downgrade:");
 }
 
 #[tokio::test(start_paused = true)]

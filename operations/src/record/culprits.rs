@@ -8,7 +8,7 @@ use engine::plan::{StepId, service};
 use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
-use stdlib::finding::{MISSING_IMAGE, NODE_TEST};
+use stdlib::finding::{ADMISSION, MISSING_IMAGE, NODE_TEST};
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -214,7 +214,9 @@ fn can_downgrade_help(failure: &Failure) -> bool {
         return !failure.findings.iter().any(|finding| finding.places == ["scheduler"]);
     }
     let is_of_workload = failure.culprit.as_ref().is_some_and(|culprit| culprit.kind == Kind::Workload);
-    is_of_workload && is_on_every_node(failure) && !lacks_image(failure)
+    // A downgrade drains the same node while the new API server still refuses the pod.
+    let blocks_drain = failure.findings.iter().any(|finding| ADMISSION.is(finding));
+    is_of_workload && is_on_every_node(failure) && !lacks_image(failure) && !blocks_drain
 }
 
 fn lacks_image(failure: &Failure) -> bool {
