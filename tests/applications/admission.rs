@@ -145,3 +145,15 @@ async fn a_failed_self_review_does_not_change_the_result() {
         trial.status_lacks("admission is not tested");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_lists_all_refused_workloads_of_its_node() {
+    let workloads = [r#"name = "web", replicas = 2"#, r#"name = "api", replicas = 2"#];
+    let trial = Trial::prepared(&shape(1, &workloads), &[], |world| set_quota(world, "1")).await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+    trial.status_has(&[
+        "also blocking the drain: Deployment shop/",
+        "shop/Deployment/web",
+        "shop/Deployment/api",
+    ]);
+}

@@ -18,6 +18,7 @@ use super::pods::Pods;
 use super::waiting::Obstacle;
 use super::{HEAD_START, Watch};
 use crate::api::PodObject;
+use crate::checks::MOST_NAMED;
 use crate::finding::ADMISSION;
 use crate::host::rancher;
 use crate::verb::*;
@@ -231,7 +232,7 @@ impl Watch {
 
         let drain = self.plan.step(step);
         if is_on(&self.plan, drain, ADMISSION_TEST)
-            && let Some(obstacle) = self.refused_workload(cx, node).await
+            && let Some(obstacle) = self.refused_workloads(cx, node).await
         {
             return Ok(Some(obstacle));
         }
@@ -260,8 +261,8 @@ impl Watch {
         blocks
     }
 
-    /// Returns the first workload of a node whose new pods the API server does not admit.
-    async fn refused_workload(&self, cx: &Context, node: &str) -> Option<Obstacle> {
+    /// Returns one obstacle for all workloads of a node whose new pods the API server does not admit.
+    async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
         let mut due = self.state().pods.samples([node]);
         let workloads: Vec<String> = due.iter().map(|sample| sample.workload.clone()).collect();
         due.retain(|sample| {
@@ -287,6 +288,9 @@ impl Watch {
             self.note_admission(&sample.workload, result);
         }
 
+        let mut first = None;
+        let mut others = Vec::new();
+        let mut findings: Vec<Finding> = Vec::new();
         for workload in &workloads {
             let last = self.state().admissions.get(workload).map(|last| (last.result.clone(), last.since));
             let Some((result, since)) = last else { continue };
@@ -319,16 +323,26 @@ impl Watch {
                 }
             };
 
-            if self.blocks(cx, node, &finding) {
-                let reason = Reason::from(finding.message()).blaming(culprit.everywhere());
-                return Some(Obstacle {
-                    since,
-                    finding: Some(Box::new(finding)),
-                    ..Obstacle::other(workload, reason)
-                });
+            if !self.blocks(cx, node, &finding) {
+                continue;
+            }
+            if first.is_none() {
+                first = Some((workload, since, culprit.everywhere()));
+            } else {
+                others.push(title(workload));
+            }
+            // The workloads behind one broken webhook share a finding.
+            if findings.iter().all(|known| known.name() != finding.name()) {
+                findings.push(finding);
             }
         }
-        None
+
+        let (workload, since, culprit) = first?;
+        let mut text = findings.first()?.message();
+        if !others.is_empty() {
+            text += &format!("; also blocking the drain: {}", first_of(&others, MOST_NAMED));
+        }
+        Some(Obstacle { since, findings, ..Obstacle::other(workload, Reason::from(text).blaming(culprit)) })
     }
 
     /// Returns the host of a node if the run upgrades its API server, and kup's requests can reach another one.

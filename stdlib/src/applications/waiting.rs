@@ -54,8 +54,8 @@ pub(super) struct Obstacle {
     pub(super) limit: Duration,
     /// Whether a user who accepts it gives up the last ready pod of a workload.
     pub(super) keeps_last_pod: bool,
-    /// The finding that accepts it, unless this is `not-recovered`.
-    pub(super) finding: Option<Box<Finding>>,
+    /// The findings that accept it; empty for `not-recovered`.
+    pub(super) findings: Vec<Finding>,
 }
 
 /// The kind of an obstacle.
@@ -80,7 +80,7 @@ impl Obstacle {
             since: Duration::ZERO,
             limit: Duration::ZERO,
             keeps_last_pod: false,
-            finding: None,
+            findings: Vec::new(),
         }
     }
 }
@@ -319,9 +319,9 @@ fn culprit_of(place: &str) -> Culprit {
 
 /// Adds the finding with which a user can accept an obstacle to a failure.
 fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
-    if let Some(finding) = obstacle.finding.as_deref() {
+    if let Some(finding) = obstacle.findings.first() {
         return Failure {
-            findings: vec![finding.clone()],
+            findings: obstacle.findings.clone(),
             pauses: true,
             ..failure.with_hint(finding.hint.clone())
         };
