@@ -258,7 +258,9 @@ fn end_last(periods: &mut [Period], at: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::checkpoint::Checked;
     use crate::event::Outcome;
+    use crate::node_test::Facts;
 
     fn harm(events: impl IntoIterator<Item = (u64, Event)>) -> Harm {
         let mut harm = Harm::default();
@@ -298,6 +300,22 @@ mod tests {
         ]);
         let Outages { failed, measured, not_measured, .. } = harm.outages_of(API);
         assert_eq!((failed, measured, not_measured, harm.gaps), (1000, 16_000, 44_000, 1));
+    }
+
+    #[test]
+    fn the_baseline_shows_whether_a_resumed_run_has_lost_the_missing_pods() {
+        const OPERATOR: &str = "kafka/Deployment/operator";
+        for (fact, inherited, harmed) in [("1 1", false, 1), ("0 1", false, 0), ("1 1", true, 0)] {
+            let mut facts = Facts::new();
+            facts.entry(WORKLOAD.to_string()).or_default().insert(OPERATOR.to_string(), fact.to_string());
+            let checked = Checked { baseline: Some(facts), inherited, ..Checked::default() };
+            let harm = harm([
+                (0, Event::ClusterChecked(Box::new(checked))),
+                (5, Event::RunResumed { by: String::new(), why: String::new() }),
+                (6, measured(OPERATOR, Reading::Short { ready: 0, before: 1 }, 0)),
+            ]);
+            assert_eq!(harm.lowest().len(), harmed, "{fact}, inherited: {inherited}");
+        }
     }
 
     #[test]

@@ -157,3 +157,26 @@ async fn a_pause_lists_all_refused_workloads_of_its_node() {
         "shop/Deployment/api",
     ]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scale_down_just_before_the_recovery_timeout_ends_the_wait() {
+    let trial = Trial::prepared(
+        &shape(2, &[r#"name = "web", replicas = 2"#]),
+        &[("recovery_timeout", "15s")],
+        |_| (),
+    )
+    .await;
+    trial.at_cordon("w1", |world| set_quota(world, "1"));
+    let world = trial.run.cluster.world.clone();
+    tokio::spawn(async move {
+        // The wait begins with the uncordon.
+        for cordoned in [true, false] {
+            while is_cordoned(&lock(&world), "w1") != cordoned {
+                tokio::time::sleep(MOMENT).await;
+            }
+        }
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        patch(&mut lock(&world), "deployments", "shop/web", json!({ "spec": { "replicas": 0 } }));
+    });
+    trial.expect(trial.begin().await, Outcome::Done);
+}

@@ -333,3 +333,21 @@ async fn an_unreadable_last_checkpoint_pauses_the_run() {
     trial.run.ports.kube = working;
     trial.expect(trial.resume().await, Outcome::Done);
 }
+
+/// A user can abort the run during the grace time.
+#[tokio::test(start_paused = true)]
+async fn a_regression_is_recorded_while_the_checkpoint_still_waits() {
+    let trial = upgrade(1, "F77@w1").await;
+    let is_recorded = |world: &World| {
+        let lease = world.store.get("leases", "kube-system", "kup-unfinished");
+        lease.is_some_and(|lease| lease["metadata"]["annotations"]["kup.dev/regressions"].is_string())
+    };
+    let cluster = trial.run.cluster.clone();
+    trial.when(is_recorded, move |_| {
+        tokio::spawn(async move {
+            cluster.repair("w1");
+        });
+    });
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(trial.journal().contains("does not work as before"));
+}

@@ -12,6 +12,7 @@ mod harm;
 mod images;
 mod injectors;
 mod jobs;
+mod l2_announcements;
 mod last_pod;
 mod last_wait;
 mod marks;

@@ -57,4 +57,12 @@ mod tests {
         assert!(fits_after_eviction(memory, &old(json!({ "limits": { "memory": "512Mi" } }))));
         assert!(!fits_after_eviction(memory, &old(json!({}))));
     }
+
+    #[test]
+    fn a_pod_that_is_larger_than_the_quota_never_fits() {
+        let words = "requested: limits.memory=2Gi, used: limits.memory=0, limited: limits.memory=1Gi";
+        let without_limits = json!({ "spec": { "containers": [{ "resources": {} }] } });
+        assert!(!fits_after_eviction(words, &without_limits));
+        assert!(!fits_after_eviction(words, &Json::Null));
+    }
 }
