@@ -87,8 +87,8 @@ impl Schedule {
         let step = plan.step(id);
         // A change of the whole cluster can also close a rollback window.
         let follows_delay = notes.is_stale && is_change(step);
-        let changes_node = step.changed_node().or(step.upgraded_group()).is_some();
-        if !step.changes() || !(changes_node || follows_delay) {
+        let can_wait = follows_delay || step.changed_node().or(step.upgraded_group()).is_some();
+        if !step.changes() || !can_wait {
             return false;
         }
 
