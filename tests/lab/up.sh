@@ -96,7 +96,7 @@ cni() { # cni NODE...: the pod network of these nodes, and the routes to it
         *:*) via=$(node_ip6 "$n") routes+=', {"dst": "::/0"}';;
         *) via=$(node_ip "$n") routes+=', {"dst": "0.0.0.0/0"}'; ip -n "${P}net" route replace "$c" via "$via";;
       esac
-      for m in $NODES; do [ "$m" = "$n" ] || has_own_kernel "$m" || ip -n "$P$m" route replace "$c" via "$via"; done
+      for m in $NODES; do [ "$m" = "$n" ] || has_own_kernel "$m" || "$HERE/net.sh" configure "$m" ip route replace "$c" via "$via"; done
     done
     put "$n" /etc/cni/net.d/10-lab.conflist <<E
 {"cniVersion": "0.4.0", "name": "lab", "plugins": [

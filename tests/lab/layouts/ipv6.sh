@@ -6,10 +6,10 @@
 
 read -ra machines <<< "$NODES"
 for machine in "${machines[@]}"; do
-  ip -n "$P$machine" address add "$(node_ip6 "$machine")/64" dev eth0 nodad
+  "$HERE/net.sh" configure "$machine" ip address add "$(node_ip6 "$machine")/64" dev eth0 nodad
   # No router has this address. A node needs some route to the Services before kube-proxy can translate their addresses.
-  ip -n "$P$machine" route add default via "$NET6:1"
-  ip netns exec "$P$machine" sh -c 'echo 1 > /proc/sys/net/ipv6/conf/all/forwarding'
+  "$HERE/net.sh" configure "$machine" ip route add default via "$NET6:1"
+  "$HERE/net.sh" configure "$machine" sh -c 'echo 1 > /proc/sys/net/ipv6/conf/all/forwarding'
 done
 each debian_packages "${machines[@]}"
 kubeadm_cluster
