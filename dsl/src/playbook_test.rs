@@ -49,16 +49,21 @@ pub struct Test {
 /// simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The command line.
+    /// The command line, or the HTTP request of a script.
     pub line: String,
     /// The node, or `local`. If `None`, the answer is the same everywhere.
     pub node: Option<String>,
     /// The output.
     pub output: String,
-    /// The exit code.
-    pub exit: u8,
+    /// The exit code, or the HTTP status.
+    pub code: u16,
     /// When the command begins to give this answer.
     pub after: u64,
+}
+
+/// Returns whether the line of an answer is an HTTP request.
+pub fn is_http_request(line: &str) -> bool {
+    ["http://", "https://", "GET ", "POST "].iter().any(|prefix| line.starts_with(prefix))
 }
 
 /// A node that joins the cluster during the run.

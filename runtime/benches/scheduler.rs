@@ -216,6 +216,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
                 shells: Arc::new(Nowhere),
                 clock: Arc::new(real::SystemClock::default()),
                 http: None,
+                http_mock: None,
             },
             inventory: Arc::default(),
             secrets: Arc::new(Secrets::closed()),

@@ -30,6 +30,14 @@ pub struct Ports {
     pub clock: Arc<dyn Clock>,
     /// The HTTP client for the requests of scripts. `None` in a simulation and before a run, where nothing is sent.
     pub http: Option<Arc<dyn HttpClient>>,
+    /// Answers these requests in a simulation.
+    pub http_mock: Option<Arc<dyn HttpMock>>,
+}
+
+/// The HTTP responses that a test supplies.
+pub trait HttpMock: Send + Sync {
+    /// Returns the response to a request, if there is one. `node` is the node that the script runs for.
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<Answer>;
 }
 
 /// Sends HTTP requests: those of scripts, and those of kup to the monitoring of its user.

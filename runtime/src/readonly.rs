@@ -150,6 +150,7 @@ mod tests {
                 shells: Arc::new(Here),
                 clock: Arc::new(SystemClock::default()),
                 http: None,
+                http_mock: None,
             }),
             sent,
         )

@@ -98,7 +98,7 @@ impl Tally {
 
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
-            let Tested { misses, missed_faults, new_plans } = run_one(file, sources, test, update);
+            let Tested { misses, warnings, new_plans } = run_one(file, sources, test, update);
             plans.extend(new_plans);
 
             let line = place(sources, test.span).line;
@@ -106,8 +106,8 @@ impl Tally {
                 Style::Json => console.result(&tested_line(&name, line, &test.name, &misses)),
                 Style::Human | Style::Plain => print(console, &name, line, &test.name, &misses),
             }
-            for missed in missed_faults {
-                console.warn(&format!("{name}:{line}: {missed}"));
+            for warning in warnings {
+                console.warn(&format!("{name}:{line}: {warning}"));
             }
             if misses.is_empty() { self.passed += 1 } else { self.failed += 1 }
         }
@@ -126,8 +126,7 @@ impl Tally {
 /// The result of a test.
 struct Tested {
     misses: Vec<Miss>,
-    /// The faults that have not occurred.
-    missed_faults: Vec<String>,
+    warnings: Vec<String>,
     /// With `--update`, the replacements for the expected plans that differ.
     new_plans: Vec<(Span, String)>,
 }
@@ -143,7 +142,7 @@ fn run_one(file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested 
     };
 
     let mut misses = Vec::new();
-    let mut missed_faults = Vec::new();
+    let mut warnings = Vec::new();
     let mut new_plans = Vec::new();
     match run_test(file, test) {
         Err(error) => {
@@ -163,10 +162,10 @@ fn run_one(file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested 
                 let text = expected.text.split("\"\"\"").next().unwrap_or_default();
                 misses.push(miss(expected.span, text.trim_end(), came));
             }
-            missed_faults = run.missed_faults;
+            warnings = run.warnings;
         }
     }
-    Tested { misses, missed_faults, new_plans }
+    Tested { misses, warnings, new_plans }
 }
 
 /// Writes the new expected plans into their file. There must be at least one.

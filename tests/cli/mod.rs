@@ -30,6 +30,7 @@ mod simulator;
 mod status;
 mod storage;
 mod test;
+mod test_scripts;
 mod upgrade;
 mod upgrade_command;
 mod watch;

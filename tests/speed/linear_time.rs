@@ -201,6 +201,7 @@ fn reading_many_hosts_takes_linear_time() {
             shells: Arc::new(Clones),
             clock: Arc::new(Still),
             http: None,
+            http_mock: None,
         };
         work(|| {
             let read = async { stdlib::inventory::read(&ports, Some(&hosts(n)), &[]).await.unwrap() };

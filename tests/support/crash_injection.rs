@@ -43,6 +43,7 @@ impl ChangeLimit {
             shells: Arc::new(LimitedShells(ports.shells.clone(), self.clone())),
             clock: ports.clock.clone(),
             http: ports.http.clone(),
+            http_mock: ports.http_mock.clone(),
         }
     }
 

@@ -8,14 +8,15 @@ use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
 use crate::playbook_test::{
-    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector, Test,
+    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector,
+    Test, is_http_request,
 };
 use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
 use crate::quantity::quantity;
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::options::{AFTER, EXIT, POOL, VERSION};
+use crate::vocabulary::options::{AFTER, EXIT, POOL, STATUS, VERSION};
 use crate::vocabulary::variant;
 
 use super::expr::Frame;
@@ -175,8 +176,19 @@ impl<'a> Checker<'a> {
             }),
             _ => 0,
         };
+        let code = match options.get(STATUS.name) {
+            None => u16::from(exit),
+            Some(Value::Number(status @ 100..600)) if line.as_deref().is_none_or(is_http_request) => {
+                *status as u16
+            }
+            Some(_) => {
+                let rule = "`status` is a number from 100 to 599, and only for an answer to a URL";
+                self.report(Problem::OutOfRange(rule), answer.line.span);
+                0
+            }
+        };
         let node = answer.node.map(|node| self.text(node).to_string());
-        Some(Answer { line: line?, node, output: output?, exit, after: time(&options) })
+        Some(Answer { line: line?, node, output: output?, code, after: time(&options) })
     }
 
     fn joins_and_leaves(&mut self, events: &'a [ast::NodeEvent]) -> (Vec<Join>, Vec<Leave>) {

@@ -138,7 +138,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
-    expect!["after=, exit="].assert_eq(&test("answer \"cat /version\" on w1 with \"2.3\" ¦"));
+    expect!["after=, exit=, status="].assert_eq(&test("answer \"cat /version\" on w1 with \"2.3\" ¦"));
     expect!["after=, pool=, version="].assert_eq(&test("join w6 ¦"));
     for wanted in ["done", "refused", "plan", "drain", "wait healthy"] {
         assert!(test("expect ¦").split(", ").any(|p| p == wanted), "{wanted}");

@@ -251,7 +251,7 @@ fn a_test_describes_what_happens_on_its_nodes() {
     let line = "x".to_string();
     let node = Some("a".to_string());
     let output = "1".to_string();
-    assert_eq!(test.answers, [Answer { line, node, output, exit: 2, after: 60_000 }]);
+    assert_eq!(test.answers, [Answer { line, node, output, code: 2, after: 60_000 }]);
     assert_eq!(test.approved, ["go on?"]);
     let join = &test.joins[0];
     assert_eq!((join.node.as_str(), join.pool.as_deref(), join.after), ("w6", Some("web"), 120_000));

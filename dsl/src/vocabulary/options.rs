@@ -12,7 +12,8 @@ pub(crate) struct LineOption {
 }
 
 /// All options, in the order of the reference.
-pub(super) static OPTIONS: &[&LineOption] = &[&BATCH, &CANARY, &SOAK, &AFTER, &EXIT, &POOL, &VERSION];
+pub(super) static OPTIONS: &[&LineOption] =
+    &[&BATCH, &CANARY, &SOAK, &AFTER, &EXIT, &STATUS, &POOL, &VERSION];
 
 pub(crate) static BATCH: LineOption = LineOption {
     name: "batch",
@@ -47,6 +48,13 @@ pub(crate) static EXIT: LineOption = LineOption {
     lines: &["answer"],
     ty: Type::Number,
     doc: "`exit=1`: the exit code of the command. The default is 0",
+};
+
+pub(crate) static STATUS: LineOption = LineOption {
+    name: "status",
+    lines: &["answer"],
+    ty: Type::Number,
+    doc: "`status=503`: the status of an HTTP response. The default is 200",
 };
 
 pub(crate) static POOL: LineOption = LineOption {

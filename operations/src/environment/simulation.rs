@@ -127,7 +127,7 @@ impl Simulation {
         let args = plan.steps.iter().flat_map(|step| step.args.values()).chain(others);
         let lines = args.filter_map(Value::as_text).flat_map(|text| text.lines().chain([text]));
         for answer in self.shape.answers.iter().filter(|_| plan.files.hashes.is_empty()) {
-            if !lines.clone().any(|line| answer.fits(line)) {
+            if !answer.is_http() && !lines.clone().any(|line| answer.fits(line)) {
                 cx.report(Notice::UnusedAnswer { line: &answer.line });
             }
         }

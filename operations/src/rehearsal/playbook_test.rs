@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use dsl::playbook_test::{
     Answer, Condition, Expectation, ExpectedMessage, Join, Leave, RunOutcome, SelectedArgument, StepOutcome,
-    StepSelector, Test,
+    StepSelector, Test, is_http_request,
 };
 use dsl::span::Span;
 use dsl::value::Value;
-use engine::event::{Event, Outcome};
+use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
 use engine::params::{GivenValue, Origin};
 use engine::plan::{self, Hook, Plan, Step, StepId};
 use engine::problem::Failure;
+use runtime::script::NOT_SENT;
 use runtime::session::Session;
 use sim::Cluster;
 
@@ -39,7 +40,9 @@ pub struct TestRun {
     codes: Vec<&'static str>,
     /// The laws that the run has broken. No expectation is met then.
     broken: Vec<String>,
-    /// The failures of all attempts.
+    /// The first unexpected failure of a hook. No expectation is met then.
+    failed_hook: Option<String>,
+    /// The failures of all attempts and hooks.
     failures: Vec<String>,
     /// The plan, if there is one, and the inventory that it was made for.
     plan: Option<(Arc<Plan>, Arc<Inventory>)>,
@@ -48,8 +51,8 @@ pub struct TestRun {
     expects_refusal: bool,
     /// The nodes that join the cluster during the run.
     joining: Vec<String>,
-    /// A sentence for each fault that has not occurred in the run.
-    pub missed_faults: Vec<String>,
+    /// What the run has left untested, such as a fault that has not occurred.
+    pub warnings: Vec<String>,
 }
 
 /// Returns the simulation of a test of a file.
@@ -119,7 +122,7 @@ fn answers(test: &Test) -> Vec<sim::Answer> {
         line: answer.line.clone(),
         node: answer.node.clone(),
         output: answer.output.clone(),
-        code: i32::from(answer.exit),
+        code: i32::from(answer.code),
         after: Duration::from_millis(answer.after),
     };
     test.answers.iter().map(answer).collect()
@@ -146,6 +149,16 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
     let mut rests = approved.iter().filter_map(|question| asked.strip_prefix(question.as_str()));
     rests.any(|rest| {
         rest.is_empty() || rest.strip_prefix("; ").is_some_and(|rest| is_approved(rest, approved))
+    })
+}
+
+/// Returns whether a test expects a failure with this message.
+fn is_expected(test: &Test, failure: &str) -> bool {
+    test.expected.iter().any(|expected| match &expected.condition {
+        Condition::Failure(text) | Condition::RunOutcome(_, ExpectedMessage::Text(text)) => {
+            failure.contains(text)
+        }
+        _ => false,
     })
 }
 
@@ -224,7 +237,7 @@ impl TestRun {
         let mut witness = Witness::start(cluster, plan, &[]);
         let mut read = |_: u64, event: &Event| self.events.push(event.clone());
         let ended = Build::default().drive(&mut witness, &session, test.seed, approvals, &mut read).await;
-        self.missed_faults = cluster.missed_faults();
+        self.warnings = cluster.missed_faults();
         if test.is_playbook {
             self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
         }
@@ -243,6 +256,7 @@ impl TestRun {
                 _ => {}
             }
         }
+        self.read_scripts(test);
         self.messages.extend(self.failures.iter().cloned());
 
         self.outcome = Some(match ended {
@@ -257,6 +271,40 @@ impl TestRun {
         });
     }
 
+    /// Records the hooks that have failed, which does not stop a run, and the first GET request without an answer.
+    fn read_scripts(&mut self, test: &Test) {
+        let mut failed = Vec::new();
+        let mut unanswered = None;
+        for event in &self.events {
+            match event {
+                Event::HookEnded { end: HookEnd::Failed(why), .. } => {
+                    failed.push(format!("a hook failed: {why}"))
+                }
+                Event::HookEnded { end: HookEnd::Passed(text), .. }
+                | Event::StepDone { value: Value::Text(text), .. } => {
+                    let request = text.split(NOT_SENT).skip(1).find(|request| request.starts_with("GET "));
+                    unanswered = unanswered.or(request);
+                }
+                _ => {}
+            }
+        }
+        if let Some(request) = unanswered {
+            let url = request.split_whitespace().nth(1).unwrap_or_default().trim_end_matches(';');
+            self.warnings.push(format!(
+                "a script ended at an unanswered request; to test the rest, add `answer \"GET {url}\" with \"BODY\"`"
+            ));
+        }
+
+        let unexpected = failed.iter().find(|failure| !is_expected(test, failure)).cloned();
+        // Tests without HTTP answers passed with a failed hook up to 0.6.0.
+        if test.answers.iter().any(|answer| is_http_request(&answer.line)) {
+            self.failed_hook = unexpected;
+        } else {
+            self.warnings.extend(unexpected);
+        }
+        self.failures.extend(failed);
+    }
+
     /// Returns the plan as text.
     fn plan_text(&self) -> Option<String> {
         self.plan.as_ref().map(|(plan, inventory)| plan::show(plan, inventory))
@@ -266,6 +314,9 @@ impl TestRun {
     pub fn mismatch(&self, expected: &Expectation) -> Option<String> {
         if !self.broken.is_empty() {
             return Some(format!("a broken law: {}", self.broken.join("; ")));
+        }
+        if self.failed_hook.is_some() {
+            return self.failed_hook.clone();
         }
 
         match &expected.condition {

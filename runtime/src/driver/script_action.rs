@@ -13,7 +13,7 @@ use super::executor::Executor;
 use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
-use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
+use crate::script::{self, Answer, NOT_SENT, Placeholders, Request, ScriptResult, Verdict, masked};
 use crate::secret::Secrets;
 use engine::plan::Plan;
 use engine::problem::Failure;
@@ -29,6 +29,7 @@ type Headers = Vec<(String, String)>;
 pub(super) struct Script {
     pub(super) text: Arc<str>,
     variables: Variables,
+    node: Option<String>,
     hosts: Arc<[String]>,
     /// The placeholders for secrets in `variables`.
     placeholders: Placeholders,
@@ -45,6 +46,7 @@ impl Script {
         Some(Script {
             text: text.as_str().into(),
             variables: variables.into_iter().map(|(name, value)| (name, placeholders.put(value))).collect(),
+            node: context.node(plan).map(str::to_string),
             hosts: plan.hosts.as_slice().into(),
             placeholders,
             secrets: session.secrets.clone(),
@@ -90,10 +92,17 @@ impl Script {
                         if !self.has_secret(authority(&url)) {
                             allowed(&url, &self.hosts, self.has_secret(&url))?;
                         }
-                        // The simulator could only invent an answer, so the script ends here.
                         let method = if post { "POST" } else { "GET" };
+                        if let Some(mock) = &ports.http_mock
+                            && let Some(answer) = mock.answer(method, &masked(&url), self.node.as_deref())
+                        {
+                            answers.push(answer);
+                            continue;
+                        }
+
+                        // The simulator could only invent an answer, so the script ends here.
                         let what = if body.is_empty() { String::new() } else { format!(": {body}") };
-                        return Ok(Verdict::Go(format!("simulated, so not sent: {method} {url}{what}")));
+                        return Ok(Verdict::Go(format!("{NOT_SENT}{method} {url}{what}")));
                     }
                 },
             }

@@ -26,6 +26,11 @@ pub(super) struct ScriptContext<'a> {
 }
 
 impl ScriptContext<'_> {
+    /// Returns the node that a script runs for.
+    pub(super) fn node<'p>(&'p self, plan: &'p Plan) -> Option<&'p str> {
+        self.node.or_else(|| plan.step(self.step?).node.as_deref())
+    }
+
     /// Returns the variables of a script. The arguments come last, so they override variables with the same name.
     pub(super) fn values(&self, plan: &Plan, session: &Session, args: &Variables) -> Variables {
         let text = |text: &str| Value::Text(text.to_string());
@@ -33,7 +38,6 @@ impl ScriptContext<'_> {
 
         let step = self.step.map(|id| plan.step(id));
         let scope = step.map(|step| step.scope).or(self.scope);
-        let about = self.node.or(step.and_then(|step| step.node.as_deref()));
 
         let simulated = Value::Bool(session.ports.http.is_none());
         let run =
@@ -50,7 +54,7 @@ impl ScriptContext<'_> {
             ("run".to_string(), run),
             ("params".to_string(), Value::Record(plan.params.clone())),
             ("stage".to_string(), scope.and_then(|s| stage(plan, s)).map_or(Value::None, text)),
-            ("node".to_string(), about.map_or(Value::None, node)),
+            ("node".to_string(), self.node(plan).map_or(Value::None, node)),
             ("step".to_string(), of_step.unwrap_or(Value::None)),
             ("attempt".to_string(), Value::Number(self.attempt.into())),
             ("event".to_string(), text(self.event)),

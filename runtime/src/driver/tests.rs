@@ -224,7 +224,14 @@ fn session(clock: Arc<dyn Clock>) -> Session {
     Session {
         run_id: "r".into(),
         playbook_dir: "/".into(),
-        ports: Ports { kube: None, server: String::new(), shells: Arc::new(NoShells), clock, http: None },
+        ports: Ports {
+            kube: None,
+            server: String::new(),
+            shells: Arc::new(NoShells),
+            clock,
+            http: None,
+            http_mock: None,
+        },
         inventory: Arc::default(),
         secrets: Arc::new(Secrets::closed()),
     }

@@ -107,6 +107,7 @@ impl Cluster {
             shells: Arc::new(NoShells),
             clock: Arc::new(Leaping(start, ahead)),
             http: None,
+            http_mock: None,
         }
     }
 

@@ -28,6 +28,7 @@ pub fn ports(cluster: Option<Cluster>, ssh: SshOptions) -> Ports {
         shells: Arc::new(Ssh::new(ssh)),
         clock: Arc::new(SystemClock::default()),
         http: Some(http_client()),
+        http_mock: None,
     }
 }
 

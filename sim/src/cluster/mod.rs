@@ -2,6 +2,7 @@
 
 mod fixed_objects;
 mod hosts;
+mod http_mock;
 mod initial_objects;
 mod scenario;
 mod volumes;
@@ -86,6 +87,7 @@ impl Cluster {
             shells: Arc::new(NodeShells(self.world.clone())),
             clock: Arc::new(self.clock()),
             http: None,
+            http_mock: Some(Arc::new(self.clone())),
         }
     }
 

@@ -15,7 +15,7 @@ pub(crate) const LOCAL: &str = "local";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Answer {
-    /// The command line, or a line of a shell script.
+    /// The command line, a line of a shell script, or the HTTP request of a Rhai script.
     pub line: String,
     /// The node, or `local` for the computer that runs kup. `None` for all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -23,7 +23,7 @@ pub struct Answer {
     /// The output. If the command fails, it is printed as an error.
     #[serde(default)]
     pub output: String,
-    /// The exit code.
+    /// The exit code, or the HTTP status.
     #[serde(default)]
     pub code: i32,
     /// From when on the command has this answer. Of several answers, the last one in the list counts.
@@ -32,6 +32,11 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Returns whether this answers an HTTP request.
+    pub fn is_http(&self) -> bool {
+        dsl::playbook_test::is_http_request(&self.line)
+    }
+
     /// Returns whether this is the answer to a command line. In [`Answer::line`], `...` stands for any text.
     pub fn fits(&self, line: &str) -> bool {
         let mut parts = self.line.trim().split("...").collect::<Vec<&str>>().into_iter();

@@ -1,0 +1,27 @@
+//! Answers the HTTP requests of scripts from the answers of a test or a shape.
+
+use runtime::port::HttpMock;
+use runtime::script;
+
+use super::Cluster;
+use crate::shape::scenario::LOCAL;
+use crate::world::lock;
+
+impl HttpMock for Cluster {
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<script::Answer> {
+        let world = lock(&self.world);
+        let request = format!("{method} {url}");
+        let answer = world.shape.answers.iter().rfind(|answer| {
+            let is_here = answer.node.as_deref().is_none_or(|name| name == LOCAL || Some(name) == node);
+            let fits = answer.fits(url) || answer.fits(&request);
+            answer.is_http() && fits && is_here && answer.after <= world.now()
+        })?;
+
+        let text = answer.output.clone();
+        Some(match answer.code {
+            0 => script::Answer { status: 200, body: text, ..Default::default() },
+            status @ 100..600 => script::Answer { status: status as u16, body: text, ..Default::default() },
+            _ => script::Answer { error: text, ..Default::default() },
+        })
+    }
+}
