@@ -42,9 +42,11 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     let t = transcript.clone();
     engine.register_fn("kube_get", move |path: &str| -> Result<Map> {
         let map = answer(&t.ask(Request::Kube(path.to_string()))?);
-        let error = map.get("error").map(value::text).unwrap_or_default();
         // Without this a script would stumble over the missing `json`, and not say why it is missing.
-        if error.starts_with(TOO_LARGE) { Err(error.into()) } else { Ok(map) }
+        match exceeded_limit(&map) {
+            Some(why) => Err(why.into()),
+            None => Ok(map),
+        }
     });
     engine.register_fn("ask", |_: Dynamic| -> Result<()> {
         // The plan must list all approvals before the run starts, and it cannot look into a script.
@@ -78,7 +80,15 @@ fn post(transcript: &Transcript, url: &str, headers: &Map, body: &Dynamic) -> Re
 
 fn http(transcript: &Transcript, post: bool, url: &str, headers: &Map, body: String) -> Result<Map> {
     let headers = headers.iter().map(|(name, value)| (name.to_string(), value::text(value))).collect();
-    Ok(answer(&transcript.ask(Request::Http { post, url: url.to_string(), headers, body })?))
+    let map = answer(&transcript.ask(Request::Http { post, url: url.to_string(), headers, body })?);
+    if let Some(why) = exceeded_limit(&map) {
+        transcript.note_limit(why);
+    }
+    Ok(map)
+}
+
+fn exceeded_limit(answer: &Map) -> Option<String> {
+    answer.get("error").map(value::text).filter(|error| error.starts_with(TOO_LARGE))
 }
 
 /// Converts an answer to a map with the fields `ok`, `status`, `body`, `json` and `error`.

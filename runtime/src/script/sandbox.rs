@@ -41,11 +41,19 @@ struct Entries {
     wants: Option<Request>,
     verdict: Option<Verdict>,
     said: Vec<String>,
+    /// The limit that a response has exceeded.
+    exceeded: Option<String>,
 }
 
 impl Transcript {
     pub(super) fn new(answers: Vec<Answer>) -> Transcript {
-        let entries = Entries { answers: answers.into_iter(), wants: None, verdict: None, said: Vec::new() };
+        let entries = Entries {
+            answers: answers.into_iter(),
+            wants: None,
+            verdict: None,
+            said: Vec::new(),
+            exceeded: None,
+        };
         Transcript(Arc::new(Mutex::new(entries)))
     }
 
@@ -70,6 +78,11 @@ impl Transcript {
         if entries.said.len() < MAX_MESSAGES {
             entries.said.push(text.to_string());
         }
+    }
+
+    /// Records that a response has no `json` because of a limit. The script may still succeed without it.
+    pub(super) fn note_limit(&self, why: String) {
+        self.entries().exceeded = Some(why);
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
@@ -165,7 +178,13 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
     match (entries.verdict.take(), result) {
         (Some(verdict), _) => ScriptResult::Decided { verdict, said },
         (None, Ok(last)) => ScriptResult::Decided { verdict: Verdict::Go(last), said },
-        (None, Err(error)) => ScriptResult::Broken(broken(*error, began.elapsed())),
+        (None, Err(error)) => {
+            let why = broken(*error, began.elapsed());
+            ScriptResult::Broken(match &entries.exceeded {
+                Some(limit) => format!("{limit} (then: {why})"),
+                None => why,
+            })
+        }
     }
 }
 
@@ -178,6 +197,12 @@ fn broken(mut error: EvalAltResult, took: Duration) -> String {
         }
         EvalAltResult::ErrorTooManyOperations(_) => format!("it took more than {MAX_OPERATIONS} operations"),
         EvalAltResult::ErrorStackOverflow(_) => "its functions call each other too deeply".to_string(),
+        EvalAltResult::ErrorDataTooLarge(..) => {
+            format!(
+                "a value is too large: the limit is {} KiB of text and {MAX_ELEMENTS} elements",
+                MAX_TEXT >> 10
+            )
+        }
         EvalAltResult::ErrorRuntime(thrown, _) => value::text(&thrown),
         other => other.to_string(),
     };

@@ -242,3 +242,14 @@ fn an_answer_that_is_too_large_is_cut_and_not_taken_apart() {
     let text = "let a = http_get(\"http://p/\"); `${a.body.len()} ${a.json == ()} ${a.ok}`";
     told(text, &[answer(200, &large)], expect![[r#"Decided { verdict: Go("32768 true true"), said: [] }"#]]);
 }
+
+#[test]
+fn an_error_after_an_oversized_response_names_the_limit() {
+    let answers = [answer(200, &format!("[\"{}\"]", "x".repeat(38_000)))];
+    let result = run("http_get(\"https://a\").json.filter(|x| true)", &variables(), &answers);
+    assert!(
+        matches!(&result, ScriptResult::Broken(why) if why.contains("the limit is 32 KiB")),
+        "{result:?}"
+    );
+    told("http_get(\"https://a\").ok", &answers, expect![[r#"Decided { verdict: Go("true"), said: [] }"#]]);
+}

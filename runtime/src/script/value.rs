@@ -56,19 +56,21 @@ fn fits(size: usize, limit: usize) -> Result<(), String> {
 
 /// Returns JSON as a script has it, if all its texts together are not longer than `longest`.
 pub(super) fn json(value: &serde_json::Value, longest: usize) -> Result<Dynamic, String> {
-    nested(value, 0, &mut Room { elements: 0, text: longest })
+    nested(value, 0, &mut Room { elements: 0, text: 0, longest })
 }
 
 /// The room that is left for a value. The limits of a script apply to the whole value.
 struct Room {
     /// How many elements there are.
     elements: usize,
-    /// How much text there may still be.
+    /// How many bytes of text there are.
     text: usize,
+    /// The limit for them.
+    longest: usize,
 }
 
 /// The hint for an answer that is too large.
-const HINT: &str = "ask for less, of the API server with `?labelSelector=` or `?limit=`";
+const HINT: &str = "narrow the request, for example with `?labelSelector=` or `?limit=` for the API server";
 
 fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dynamic, String> {
     use serde_json::Value as Json;
@@ -87,8 +89,13 @@ fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dy
         Json::Bool(b) => (*b).into(),
         Json::Number(n) => n.as_i64().map_or_else(|| n.as_f64().unwrap_or(f64::NAN).into(), Dynamic::from),
         Json::String(text) => {
-            let left = room.text.checked_sub(text.len());
-            room.text = left.ok_or_else(|| format!("has more text than a script can hold; {HINT}"))?;
+            room.text += text.len();
+            if room.text > room.longest {
+                return Err(format!(
+                    "has more text than a script can hold (the limit is {} KiB); {HINT}",
+                    room.longest >> 10
+                ));
+            }
             text.clone().into()
         }
         Json::Array(values) => {
