@@ -173,6 +173,7 @@ pub(crate) enum Problem<'t> {
     MissingResult(&'t str),
     HiddenSetting { name: &'t str, file: &'t str },
     InvalidCommandLine(&'t str),
+    UnknownScriptFunction(&'t str),
 }
 
 /// The code of the error that a file is a module. Such a file is then checked as a module.

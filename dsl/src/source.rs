@@ -45,6 +45,11 @@ pub trait Loader {
         Ok(())
     }
 
+    /// Returns the calls of unknown functions in a script. The default implementation finds none.
+    fn unknown_functions(&self, _script: &str) -> Vec<BadScript> {
+        Vec::new()
+    }
+
     /// Checks the syntax of a command line for a shell. The default implementation accepts every line.
     fn command_line(&self, _line: &str) -> Result<(), String> {
         Ok(())

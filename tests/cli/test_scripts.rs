@@ -52,3 +52,14 @@ fn an_error_in_a_hook_fails_the_test() {
     let text = text.replace("{ ask alerts }", "{ soak 1s }") + "on run done { ask alerts }\n";
     Kup::new().with("p.kup", text).run("test p.kup").exits(2).prints("a hook failed").prints("ticket");
 }
+
+#[test]
+fn check_finds_an_unknown_function() {
+    let kup = Kup::new().with("p.kup", playbook(&GATE.replace("len()", "lenght()"), "expect done"));
+    let ran = kup.run("check p.kup");
+    assert!((ran.stdout + &ran.stderr).contains("unknown function `lenght`"));
+
+    let own = "fn twice(x) { 2 * x } let m = #{ f: |x| x }; print(`${type_of(m.f(twice(1))).to_upper()}`)";
+    let ran = Kup::new().with("p.kup", playbook(own, "expect done")).run("check p.kup").exits(0);
+    assert!(!(ran.stdout + &ran.stderr).contains("K1026"));
+}

@@ -278,6 +278,12 @@ impl Loaded {
             if let Err(BadScript { at, message }) = loader.script(text, &names) {
                 self.found.push(Problem::InvalidScript(&message).at(underlined(*within, text, at)));
             }
+            if self.modules[within.file.0 as usize].path.starts_with("std/") {
+                continue;
+            }
+            for BadScript { at, message } in loader.unknown_functions(text) {
+                self.found.push(Problem::UnknownScriptFunction(&message).at(underlined(*within, text, at)));
+            }
         }
     }
 

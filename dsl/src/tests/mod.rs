@@ -57,6 +57,12 @@ impl Loader for Files<'_> {
         if is_open { Err("`fi` is missing".to_string()) } else { Ok(()) }
     }
 
+    fn unknown_functions(&self, script: &str) -> Vec<BadScript> {
+        Vec::from_iter(
+            script.find("length").map(|at| BadScript { at, message: "unknown function".to_string() }),
+        )
+    }
+
     /// Checks only that all parentheses are closed.
     fn script(&self, text: &str, _: &[&str]) -> Result<(), BadScript> {
         let open = text.matches('(').count().checked_sub(text.matches(')').count());

@@ -102,6 +102,10 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
         script::check(text, names)
     }
 
+    fn unknown_functions(&self, text: &str) -> Vec<BadScript> {
+        script::unknown_functions(text)
+    }
+
     fn command_line(&self, line: &str) -> Result<(), String> {
         super::shell::check(line)
     }

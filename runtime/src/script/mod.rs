@@ -10,6 +10,7 @@
 //! run(script, variables, [answer])    -> ScriptResult(Wait "error rate is 3 %", 30s)
 //! ```
 
+mod calls;
 mod functions;
 mod sandbox;
 mod secret_placeholder;
@@ -24,6 +25,7 @@ use dsl::source::BadScript;
 use dsl::value::Value;
 use indexmap::IndexMap;
 
+use self::calls::Calls;
 pub(crate) use self::functions::url_encoded;
 use self::sandbox::Transcript;
 pub use self::secret_placeholder::{Placeholders, masked};
@@ -126,11 +128,16 @@ pub fn check(text: &str, names: &[&str]) -> Result<(), BadScript> {
         .unwrap_or_else(|| Err(BadScript { at: 0, message: "it cannot be parsed".to_string() }))
 }
 
+/// Returns the calls of functions that do not exist. [`check`] reports a script that cannot be parsed.
+pub fn unknown_functions(text: &str) -> Vec<BadScript> {
+    on_large_stack(|| Some(Calls::of(text)?.unknown(text))).flatten().unwrap_or_default()
+}
+
 /// Returns whether a script is a gate: a script that can make the run wait or stop. If a gate fails, the run
 /// does not continue.
 pub fn is_gate(text: &str) -> bool {
     // In doubt it is one, because this is the safe side.
-    on_large_stack(|| sandbox::calls(text, &["wait", "stop"])).flatten().unwrap_or(true)
+    on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("wait") || calls.has("stop"))
 }
 
 /// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the

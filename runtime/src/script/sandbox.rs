@@ -12,7 +12,7 @@ use dsl::source::BadScript;
 use dsl::value::Value;
 use indexmap::IndexMap;
 use rhai::packages::{Package, StandardPackage};
-use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared, Token};
+use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared};
 
 use super::{Answer, NAMES, Request, ScriptResult, Verdict, functions, value};
 
@@ -96,7 +96,7 @@ fn ended() -> Box<EvalAltResult> {
 }
 
 /// Creates an engine that can only compute and use the functions of `transcript`.
-fn engine(transcript: &Transcript) -> Engine {
+pub(super) fn engine(transcript: &Transcript) -> Engine {
     let mut engine = Engine::new_raw();
     engine.register_global_module(STANDARD.clone());
     // `eval` would hide code from the check. The other two can create values that nest without a limit.
@@ -141,7 +141,7 @@ fn bad_script(text: &str, error: &ParseError) -> BadScript {
 }
 
 /// Returns the byte offset of a position. Positions count lines and characters from 1.
-fn byte(text: &str, position: Position) -> usize {
+pub(super) fn byte(text: &str, position: Position) -> usize {
     let Some(line) = position.line() else { return text.len() };
     let start: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
     let column = position.position().unwrap_or(1).max(1);
@@ -207,22 +207,4 @@ fn broken(mut error: EvalAltResult, took: Duration) -> String {
         other => other.to_string(),
     };
     why.chars().take(1000).collect::<String>() + &at
-}
-
-/// Returns whether a script calls one of these functions anywhere, or `None` if it cannot be parsed. It reads the tokens,
-/// because `AST::walk` leaves out some expressions, such as the value after `break`.
-pub(super) fn calls(text: &str, functions: &[&str]) -> Option<bool> {
-    let (sender, tokens) = std::sync::mpsc::channel();
-    let mut engine = engine(&Transcript::new(Vec::new()));
-    #[expect(deprecated, reason = "rhai uses this mark for interfaces that may change")]
-    engine.set_strict_variables(false).on_parse_token(move |token, _, _| {
-        let _ = sender.send(token.clone());
-        token
-    });
-    engine.compile(text).ok()?;
-    let is_call = |pair: &[Token]| match pair {
-        [Token::Identifier(name), Token::LeftParen | Token::Unit] => functions.contains(&name.as_str()),
-        _ => false,
-    };
-    Some(tokens.try_iter().collect::<Vec<_>>().windows(2).any(is_call))
 }

@@ -143,7 +143,7 @@ fn a_call_in_any_code_makes_a_gate() {
         r#"loop { break stop("no") }"#,
     ];
     for script in gates {
-        assert_eq!(sandbox::calls(script, &["wait", "stop"]), Some(true), "{script}");
+        assert!(Calls::of(script).is_some() && is_gate(script), "{script}");
     }
     let others = [
         r#"`stop(1) ${2} stop(3)`"#,
