@@ -63,3 +63,10 @@ fn check_finds_an_unknown_function() {
     let ran = Kup::new().with("p.kup", playbook(own, "expect done")).run("check p.kup").exits(0);
     assert!(!(ran.stdout + &ran.stderr).contains("K1026"));
 }
+
+#[test]
+fn a_parameter_that_only_a_script_reads_is_used() {
+    let text = playbook("params.team", "expect done") + "param team: string = \"db\"\n";
+    let ran = Kup::new().with("p.kup", text).run("check p.kup").exits(0);
+    assert!(!(ran.stdout + &ran.stderr).contains("K0215"));
+}

@@ -2,6 +2,7 @@
 
 use super::Checker;
 use super::settings::file_of;
+use crate::ast::TaskBody;
 use crate::lint::deletion;
 use crate::messages::Problem;
 
@@ -12,7 +13,10 @@ impl Checker<'_> {
         for param in &self.params {
             // Module 0 is the root. A setting of another file is used if any file reads it.
             let used = if file_of(param) == 0 { &self.used_params } else { &self.read_params };
-            if !used.contains(&param.id) && self.is_linted(file_of(param)) {
+            if !used.contains(&param.id)
+                && self.is_linted(file_of(param))
+                && !self.is_read_by_script(&param.name)
+            {
                 self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }
@@ -39,6 +43,15 @@ impl Checker<'_> {
                 self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }
         }
+    }
+
+    /// Returns whether a script may read a parameter of the playbook, as `params.NAME` or `params["NAME"]`.
+    fn is_read_by_script(&self, name: &str) -> bool {
+        self.loaded.modules.iter().flat_map(|module| module.ast.tasks()).any(|task| {
+            let TaskBody::Script(span) = &task.body else { return false };
+            let script = self.text(*span);
+            script.contains(&format!("params.{name}")) || script.contains(&format!("params[\"{name}\"]"))
+        })
     }
 
     /// Marks each task as used that a used task calls, directly or through other tasks.
