@@ -70,3 +70,11 @@ fn a_parameter_that_only_a_script_reads_is_used() {
     let ran = Kup::new().with("p.kup", text).run("check p.kup").exits(0);
     assert!(!(ran.stdout + &ran.stderr).contains("K0215"));
 }
+
+#[test]
+fn the_hook_of_a_local_step_gets_the_node_of_its_lane() {
+    let text = playbook("stop(`after ${node.name}`)", "expect paused \"after w1\"");
+    let text = text.replace("{ ask alerts }", "{ read command \"true\" on=local }")
+        + "on step done { ask alerts }\n";
+    Kup::new().with("p.kup", text).run("test p.kup").exits(0);
+}

@@ -29,9 +29,9 @@ impl Executor {
     pub(super) async fn hook(&self, fired: Fired, reason: &str, output: &str) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
-        // A hook about a node gets the node of its lane. Any other gets that of its step, if there is one.
+        // A hook about a node gets the node of its lane. Any other gets that of its step, or of a local step's lane.
         let lane_node = if hook.on == HookSubject::Node { self.plan.node_of(fired.scope) } else { None };
-        let node = lane_node.or_else(|| step?.node.as_deref());
+        let node = lane_node.or_else(|| step?.node.as_deref().or(self.plan.lane_node(step?.scope)));
         let context = ScriptContext {
             scope: Some(fired.scope),
             step: fired.step,
