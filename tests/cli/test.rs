@@ -333,3 +333,12 @@ fn invalid_tests_are_reported() {
     let kup = kup.with("ask.kup", format!("{PLAYBOOK}{wrong}"));
     kup.run("test ask.kup").exits(2).prints("line 11: a cluster to run on").prints("no node `w9`");
 }
+
+#[test]
+fn a_command_can_contain_a_label() {
+    let steps = r#"each node in workers { read command "rack ${label(\"kubernetes.io/os\")}" }
+answer "rack linux" with "a"
+expect done
+"#;
+    Kup::new().with("p.kup", test("label", steps)).run("test p.kup").exits(0);
+}

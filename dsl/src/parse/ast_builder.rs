@@ -611,7 +611,7 @@ impl<'t> Builder<'t> {
             return Some(Expr { kind: ExprKind::Word, span });
         }
 
-        let inner = closed.unwrap_or(&written[2..]);
+        let inner = &*with_plain_quotes(closed.unwrap_or(&written[2..]));
         // Too many nested brackets would overflow the stack of the parser.
         if part_starts(self.file, inner).is_err() {
             self.found.push(Problem::TooDeep.at(place));
@@ -644,6 +644,18 @@ impl<'t> Builder<'t> {
         });
         None
     }
+}
+
+/// Turns `label(\"a\")` into `label( "a" )`. The spaces keep all positions.
+fn with_plain_quotes(expr: &str) -> String {
+    let mut plain = String::with_capacity(expr.len());
+    for (index, part) in expr.split("\\\"").enumerate() {
+        if index > 0 {
+            plain.push_str(if index % 2 == 1 { " \"" } else { "\" " });
+        }
+        plain.push_str(part);
+    }
+    plain
 }
 
 /// Returns whether an expression is a single word. Most expressions in strings are, and need no parser.
