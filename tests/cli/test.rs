@@ -342,3 +342,34 @@ expect done
 "#;
     Kup::new().with("p.kup", test("label", steps)).run("test p.kup").exits(0);
 }
+
+#[test]
+fn a_test_can_add_any_object_to_its_cluster() {
+    let shape = r#"version = "v1.33.4"
+control_plane = 1
+objects = """
+{ apiVersion: v1, kind: ConfigMap, metadata: { name: proxy, namespace: net }, data: { mode: ipvs } }
+---
+{ apiVersion: longhorn.io/v1beta2, kind: Node, metadata: { name: a, namespace: net }, spec: { disks: 2 } }
+---
+{ apiVersion: v1, kind: Node, metadata: { name: cp1, labels: { rack: r7 } } }
+"""
+"#;
+    let playbook = r#"task look () script """
+  let mode = kube_get("/api/v1/namespaces/net/configmaps/proxy").json.data.mode;
+  let disks = kube_get("/apis/longhorn.io/v1beta2/namespaces/net/nodes/a").json.spec.disks;
+  let rack = kube_get("/api/v1/nodes/cp1").json.metadata.labels.rack;
+  stop(`${mode} ${disks} ${rack}`)
+"""
+test "objects" {
+  on sim(./c.toml)
+  look
+  expect failure "ipvs 2 r7"
+}
+"#;
+    let kup = Kup::new().with("c.toml", shape).with("p.kup", playbook);
+    kup.run("test p.kup").exits(0);
+    kup.with("c.toml", shape.replace("name: cp1", "name: w9"))
+        .run("test p.kup")
+        .prints("there is no node `w9`");
+}

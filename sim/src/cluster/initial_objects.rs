@@ -6,7 +6,7 @@ use indoc::formatdoc;
 use serde_json::{Value, json};
 
 use super::fixed_objects::{self, namespace};
-use super::workloads;
+use super::{given_objects, workloads};
 use crate::api::server_side_apply;
 use crate::cli::lines;
 use crate::command::helm;
@@ -47,6 +47,7 @@ pub(super) fn create(world: &mut World) -> Controllers {
     for release in world.shape.releases.clone() {
         helm::install(world, &release);
     }
+    given_objects::add(world);
     run_until_stable(world, &mut controllers);
     world.store.begin_log();
     let endpoints = apiserver_endpoints(world);

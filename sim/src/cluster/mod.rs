@@ -1,6 +1,7 @@
 //! A running simulation: the nodes or hosts that a shape describes, and the tasks that simulate them.
 
 mod fixed_objects;
+mod given_objects;
 mod hosts;
 mod http_mock;
 mod initial_objects;

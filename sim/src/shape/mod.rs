@@ -2,6 +2,7 @@
 //! or as a TOML file with pools. A shape can also be a list of hosts without a cluster: `hosts:db1,db2`.
 
 mod choices;
+pub(crate) mod objects;
 pub(crate) mod scenario;
 mod validation;
 mod workload;
@@ -116,6 +117,9 @@ pub struct Shape {
     /// The disruption budgets of the workloads.
     #[serde(rename = "budget", skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<Budget>,
+    /// Further objects, as a YAML manifest.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub objects: String,
 }
 
 impl Default for Shape {
@@ -155,6 +159,7 @@ impl Default for Shape {
             leaves: Vec::new(),
             workloads: None,
             budgets: Vec::new(),
+            objects: String::new(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::choices::{Distribution, EtcdPlace, Member, Provider, System};
 use super::scenario::{self, LOCAL};
-use super::{Shape, ShapeError, minor, workload};
+use super::{Shape, ShapeError, minor, objects, workload};
 
 impl Shape {
     pub(super) fn validated(mut self) -> Result<Shape, ShapeError> {
@@ -16,6 +16,7 @@ impl Shape {
         self.check_control_plane()?;
         self.check_pools()?;
         workload::check(&self)?;
+        objects::parse(&self)?;
         Ok(self)
     }
 
