@@ -14,6 +14,10 @@ use crate::plan::{Plan, StepId};
 /// The kind of finding for something that has not recovered from a drain.
 pub const NOT_RECOVERED: &str = "not-recovered";
 
+/// The label with which the service controller and MetalLB send no traffic to a node. MetalLB ignores its value.
+/// kubernetes/cloud-provider: controllers/service/controller.go; metallb/metallb: speaker/layer2_controller.go
+pub const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
 /// The settings of a run for its applications. `std/node` describes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -181,6 +185,18 @@ pub struct NodeNote {
     pub has_let_next_begin: bool,
 }
 
+/// Whether a drained node is in the load balancers of Services.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Traffic {
+    /// kup labels it with [`NO_TRAFFIC`] until its uncordon.
+    Excluded,
+    /// It stays in them, because no other node can serve this Service.
+    NeededBy(String),
+    /// It stays in them, because kup may not label it.
+    Unmanaged,
+}
+
 /// New notes, as the journal has them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -199,6 +215,9 @@ pub struct Noted {
     /// All workloads, for the last wait of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Baseline>,
+    /// Whether the node is in the load balancers from now on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub traffic: Option<Traffic>,
 }
 
 /// All notes of a run. A workload or an object has the name `NAMESPACE/KIND/NAME`.
@@ -230,6 +249,8 @@ pub struct Notes {
     pub evicted_earlier: BTreeMap<String, BTreeSet<String>>,
     /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
     pub goes_back: bool,
+    /// The last decision for each node that was in a load balancer before its drain.
+    pub traffic: BTreeMap<String, Traffic>,
 }
 
 impl Notes {
@@ -265,6 +286,9 @@ impl Notes {
                 self.objects.extend(noted.objects.clone());
                 if let Some(baseline) = &noted.baseline {
                     self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
+                }
+                if let Some(traffic) = &noted.traffic {
+                    self.set_traffic(&noted.node, traffic);
                 }
 
                 let before = noted.before.as_ref()?;
@@ -343,6 +367,17 @@ impl Notes {
                 self.forget(node)
             }
             _ => None,
+        }
+    }
+
+    fn set_traffic(&mut self, node: &str, traffic: &Traffic) {
+        self.traffic.insert(node.to_string(), traffic.clone());
+
+        let Some(note) = self.nodes.get_mut(node) else { return };
+        if *traffic == Traffic::Excluded {
+            note.marks.insert(NO_TRAFFIC.to_string());
+        } else {
+            note.marks.remove(NO_TRAFFIC);
         }
     }
 

@@ -351,6 +351,7 @@ pub enum Event {
     /// The run noted how healthy the applications of a node are before its drain. `counts` has the workloads whose pods it
     /// takes for the first time, and those that a user has accepted. `objects` has the
     /// problems that the objects of operators have already. `baseline` has all workloads, as `note workloads` has counted them.
+    /// `traffic` says whether the node is in the load balancers of Services, and is repeated when this changes.
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
     ApplicationsNoted(Box<Noted>),

@@ -20,7 +20,7 @@ use crate::report::cluster_state::ClusterState;
 use crate::report::ending;
 use crate::report::{
     Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
-    warn_of_exceptions, warning_lines,
+    traffic_warnings, warn_of_exceptions, warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, last_screen};
 use crate::style::{BOLD, DIM, RESET, Style, YELLOW};
@@ -58,6 +58,9 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
     let saved = run.saved;
     print_state(console, run);
+    for line in traffic_warnings(saved) {
+        console.wrapped(&line);
+    }
     if let Some(left) = left {
         console.result(&format!("time left: {}", about(left)));
     }

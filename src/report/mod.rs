@@ -24,6 +24,7 @@ mod snapshot;
 mod status;
 pub(crate) mod table;
 mod text;
+mod traffic;
 pub(crate) mod why;
 
 use engine::event::{Event, Outcome};
@@ -45,6 +46,7 @@ pub(crate) use self::results::name_of_gate;
 pub(crate) use self::snapshot::Snapshot;
 pub(crate) use self::status::{status_line, why_line};
 pub(crate) use self::text::stamp;
+pub(crate) use self::traffic::traffic_warnings;
 use crate::layout::Layout;
 use crate::style::{RESET, Style, YELLOW};
 

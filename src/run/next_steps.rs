@@ -19,7 +19,9 @@ use stdlib::finding::{OLD_NODES, OTHER_TOOL};
 
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
-use crate::report::{Snapshot, ending, failure_rows, last_failures, node_lines, state_text, warning_lines};
+use crate::report::{
+    Snapshot, ending, failure_rows, last_failures, node_lines, state_text, traffic_warnings, warning_lines,
+};
 use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -97,7 +99,8 @@ pub(crate) fn last_screen(
 ) -> String {
     let saved = run.saved;
     let layout = cli.console.layout();
-    let mut lines = vec![layout.wrap("", &ending::headline(run, left))];
+    let mut lines: Vec<String> = traffic_warnings(saved).iter().map(|line| layout.line(line)).collect();
+    lines.push(layout.wrap("", &ending::headline(run, left)));
 
     // Each fact about the state gets its own line.
     let mut facts = Vec::from_iter(ending::reason_of_pause(saved));

@@ -17,7 +17,8 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Report, Snapshot, ending, harm_lines, reporter, short_reporter, state_text, warning_lines,
+    Report, Snapshot, ending, harm_lines, reporter, short_reporter, state_text, traffic_warnings,
+    warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
@@ -139,6 +140,12 @@ impl RunOutput {
     pub(crate) fn summary(&self, cli: &Cli, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let console = self.console;
         let is_watched = console.style == Style::Human && !console.quiet;
+        // At a terminal, the last screen begins with these.
+        if console.style != Style::Human {
+            for line in traffic_warnings(saved) {
+                console.alarm(&line);
+            }
+        }
         if !is_watched || console.verbose {
             self.print_details(saved, outcome, is_rollback);
         }

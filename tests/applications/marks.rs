@@ -209,3 +209,51 @@ async fn a_setting_turns_each_kind_of_mark_off() {
         assert_eq!(lock(&seen).concat(), wanted);
     }
 }
+
+const STILL_RECEIVES: &str = "w1 can still receive LoadBalancer traffic";
+
+/// Fails directly after the drain, where a reboot would begin.
+const FAILS: &str = "playbook \"Drain\"\nstage s { each node in workers { drain\nread command \"false\" { retry 0 }\nuncordon } }\n";
+
+#[tokio::test(start_paused = true)]
+async fn a_node_leaves_the_load_balancers_when_its_endpoints_have_moved_or_are_gone() {
+    for endpoints in [vec!["w2"], vec![]] {
+        let trial = Trial::of(FAILS, &shape(3, &[WEB]), &[], |world| add_ingress(world, &["w1"])).await;
+        trial.at_cordon("w1", move |world| set_endpoints(world, &endpoints));
+        let seconds =
+            trial.follow(|world| excluded(world).contains(&"w1").then(|| world.clock.now().as_secs()));
+        assert_eq!(trial.begin().await, Outcome::Paused);
+
+        assert!(lock(&seconds).iter().flatten().count() >= 15, "{seconds:?}");
+        trial.status_has(&[&format!("marked by this run: w1 has {NO_TRAFFIC}")]);
+        trial.status_lacks(STILL_RECEIVES);
+        assert_eq!(trial.roll_back().await, Outcome::Compensated);
+        assert_eq!(trial.world(marks), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_its_drain_a_node_leaves_only_if_another_one_serves() {
+    let playbook = REBOOT.replace("reboot always=true", "soak 5m");
+    for (endpoints, leaves) in [(vec!["w1", "w2"], true), (vec![], false)] {
+        let trial = Trial::of(&playbook, &shape(3, &[]), &[], |world| add_ingress(world, &["w1"])).await;
+        let later = trial.world(|world| world.clock.now()) + Duration::from_secs(180);
+        trial.when(move |world| world.clock.now() > later, move |world| set_endpoints(world, &endpoints));
+        let seen = trial.follow(excluded);
+        assert_eq!(trial.begin().await, Outcome::Done);
+        assert_eq!(lock(&seen).concat().contains(&"w1"), leaves);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_warns_of_a_failed_node_that_is_still_in_the_load_balancers() {
+    let cases: [(Given, &str); 2] = [
+        (&[], "no other node can serve shop/ingress"),
+        (&[("turn_off", "balancer_mark")], "kubectl label node w1"),
+    ];
+    for (given, why) in cases {
+        let trial = Trial::of(FAILS, &shape(2, &[]), given, |world| add_ingress(world, &["w1"])).await;
+        assert_eq!(trial.begin().await, Outcome::Paused);
+        trial.status_has(&[STILL_RECEIVES, why]);
+    }
+}

@@ -15,9 +15,7 @@ use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use super::{Last, PAGE, call, find, list_again, part};
 use crate::basics::*;
 
-/// The label with which the service controller and MetalLB send no traffic to a node. MetalLB ignores its value.
-/// kubernetes/cloud-provider: controllers/service/controller.go; metallb/metallb: speaker/layer2_controller.go
-pub(crate) const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+pub(crate) use engine::applications::NO_TRAFFIC;
 
 /// The annotation with which Cluster Autoscaler keeps a node. kubernetes/autoscaler: cluster-autoscaler/FAQ.md
 pub(crate) const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";

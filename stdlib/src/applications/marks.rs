@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use engine::applications::returned_node;
+use engine::applications::{Traffic, returned_node};
 use engine::plan::StepId;
 
 use super::Watch;
 use super::controller::parts;
-use super::traffic::{Balancers, Others};
+use super::traffic::Balancers;
 use crate::api::{LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
 use crate::scheduling::cordon;
 use crate::verb::*;
@@ -22,9 +22,16 @@ pub(super) struct Cluster {
     returned: Option<BTreeSet<String>>,
 }
 
+/// The marks that a node needs for its drain.
+pub(super) struct Marks {
+    pub(super) keys: Vec<String>,
+    /// `None` if no load balancer sends traffic to the node anyway.
+    pub(super) traffic: Option<Traffic>,
+}
+
 impl Watch {
     /// Returns the marks that a node needs for its drain. The caller holds the lock for decisions until it has noted them.
-    pub(super) async fn marks_for(&self, node: &LiveNode, step: StepId) -> Result<Vec<String>> {
+    pub(super) async fn marks_for(&self, node: &LiveNode, step: StepId) -> Result<Marks> {
         let cluster = &mut self.shared.lock().await.marks;
         let plan = &self.plan;
 
@@ -34,29 +41,23 @@ impl Watch {
             plan.ids().filter(by_verb).filter_map(|id| returned_node(plan, id)).map(str::to_string).collect()
         };
         let is_ours = cordon::cordon_owner(node) != cordon::CordonOwner::Other;
-        if !is_ours
-            || !by_verb(&step)
-            || !cluster.returned.get_or_insert_with(returned_by_verb).contains(&node.name)
-        {
-            return Ok(Vec::new());
-        }
+        let may_mark = is_ours
+            && by_verb(&step)
+            && cluster.returned.get_or_insert_with(returned_by_verb).contains(&node.name);
 
         let mut wanted = Vec::new();
-        // Take the node out of the load balancers, unless a Service has no other node that stays.
-        if self.is_mark_on(&node.name, "marks_for_balancers") {
-            if cluster.balancers.is_none() {
-                cluster.balancers = Some(self.read_balancers().await?);
-            }
-            if let Some(balancers) = cluster.balancers.as_ref().filter(|all| !all.is_empty())
-                && let Some(groups) = self.groups(balancers).await?
-                && self.group_that_needs(&node.name, &groups, &mut Others::staying()).await?.is_none()
-            {
-                wanted.push(NO_TRAFFIC);
-            }
+        let may_exclude = may_mark && self.is_mark_on(&node.name, "marks_for_balancers");
+        let balancers = self.balancers(&mut cluster.balancers).await?;
+        let mut traffic = self.traffic_at_turn(node, balancers, may_exclude).await?;
+        if traffic == Some(Traffic::Excluded) {
+            wanted.push(NO_TRAFFIC);
+        }
+        if !balancers.has_address() {
+            traffic = None;
         }
 
         // Keep autoscalers from deleting the node while it is empty.
-        if self.is_mark_on(&node.name, "marks_for_autoscalers") {
+        if may_mark && self.is_mark_on(&node.name, "marks_for_autoscalers") {
             if cluster.has_autoscaler.is_none() {
                 cluster.has_autoscaler = Some(self.has_autoscaler().await?);
             }
@@ -68,8 +69,9 @@ impl Watch {
             }
         }
 
-        wanted.retain(|mark| !node.has_marks.contains(mark));
-        Ok(wanted.into_iter().map(str::to_string).collect())
+        // A label from an earlier drain stays in the note, so that kup removes it if a Service needs the node.
+        wanted.retain(|mark| *mark == NO_TRAFFIC || !node.has_marks.contains(mark));
+        Ok(Marks { keys: wanted.into_iter().map(str::to_string).collect(), traffic })
     }
 
     /// Returns false if an argument of a node's drain turns a mark off.

@@ -9,6 +9,7 @@
 //!                       overlap.rs   the next node may begin while the last pods only need time
 //!   at the end          baseline.rs  `wait workloads` compares all workloads with their numbers before the run
 //!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
+//!                       exclusion.rs a drained node is out of the load balancers whenever they can spare it
 //! ```
 //!
 //! `rules.rs` has the decisions, which the forecast also uses.
@@ -17,6 +18,7 @@ pub(crate) mod admission;
 pub(crate) mod annotations;
 pub(crate) mod baseline;
 mod controller;
+mod exclusion;
 mod failed_create;
 mod follow;
 pub mod gates;
@@ -99,6 +101,8 @@ struct State {
     expected: BTreeSet<String>,
     /// Since when each noted node is in service again.
     back_since: HashMap<String, Duration>,
+    /// The wall time at which a node left the load balancers late, until its drain has seen this.
+    excluded_at: HashMap<String, Duration>,
     /// The noted nodes, each with the time at which kup has read it.
     recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
     /// The nodes that may have had no steady pod of an application since their last drain.

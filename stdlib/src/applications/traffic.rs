@@ -1,4 +1,4 @@
-//! Decides whether the load balancers of Services can spare a node, and returns the node to them when they need it again.
+//! Decides whether the load balancers of Services can spare a node.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -6,12 +6,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ListParams;
 
 use super::Watch;
-use crate::api::NO_TRAFFIC;
-use crate::scheduling::{balancers, marks, selects};
+use crate::api::{LiveNode, NO_TRAFFIC};
+use crate::scheduling::{balancers, selects};
 use crate::verb::*;
-
-/// How often kup looks whether the other nodes still serve.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The objects that can limit the nodes from which MetalLB announces an address.
 /// metallb/metallb: speaker/layer2_controller.go, speaker/bgp_controller.go
@@ -21,7 +18,10 @@ const ADVERTISEMENTS: [&str; 2] = ["l2advertisements", "bgpadvertisements"];
 const POOL: [&str; 2] = ["metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool"];
 
 /// The Services of the type LoadBalancer.
+#[derive(Default)]
 pub(super) struct Balancers {
+    /// Whether kup lacks the permission to list them.
+    pub(super) is_forbidden: bool,
     services: Vec<Json>,
     /// Those of MetalLB; `None` if kup lacks the right to list them.
     advertisements: Option<Vec<Json>>,
@@ -31,6 +31,10 @@ impl Balancers {
     pub(super) fn is_empty(&self) -> bool {
         self.services.is_empty()
     }
+
+    pub(super) fn has_address(&self) -> bool {
+        self.services.iter().any(balancers::has_address)
+    }
 }
 
 /// The nodes that can get the traffic of a Service. One of them must stay in its load balancer.
@@ -38,9 +42,15 @@ pub(super) struct Group {
     service: String,
     /// `None` stands for all nodes.
     nodes: Option<BTreeSet<String>>,
+    /// Whether the Service is `Local`, and has no ready endpoint.
+    is_down: bool,
 }
 
 impl Group {
+    pub(super) fn is_outage_of(&self, service: &str) -> bool {
+        self.is_down && self.service == service
+    }
+
     fn has(&self, node: &str) -> bool {
         self.nodes.as_ref().is_none_or(|nodes| nodes.contains(node))
     }
@@ -60,8 +70,16 @@ impl Others {
     }
 
     /// Counts each node that gets traffic now.
-    fn serving() -> Others {
+    pub(super) fn serving() -> Others {
         Others { counts_drained: true, gets_traffic: HashMap::new() }
+    }
+
+    /// MetalLB ignores cordons, but skips a node with the label or with `NetworkUnavailable`. Cloud load balancers skip one that
+    /// is NotReady.
+    fn counts(&self, node: &LiveNode) -> bool {
+        let has_network = !node.problems.iter().any(|condition| condition == "NetworkUnavailable");
+        let is_trusted = self.counts_drained || node.broken.is_none();
+        node.is_ready() && has_network && is_trusted && !node.has_marks.contains(&NO_TRAFFIC)
     }
 }
 
@@ -80,14 +98,21 @@ fn may_advertise(advertisement: &Json, service: &Json) -> bool {
 }
 
 impl Watch {
-    pub(super) async fn read_balancers(&self) -> Result<Balancers> {
+    /// Returns the Services, which kup reads only once.
+    pub(super) async fn balancers<'c>(&self, cache: &'c mut Option<Balancers>) -> Result<&'c Balancers> {
+        let all = match cache.take() {
+            Some(all) => all,
+            None => self.read_balancers().await?,
+        };
+        Ok(&*cache.insert(all))
+    }
+
+    async fn read_balancers(&self) -> Result<Balancers> {
         let Some(services) = balancers::all(&self.kube).await? else {
-            let text = "kup lacks the right `list services`, so it takes no node out of a load balancer";
-            self.state().warn(text.to_string());
-            return Ok(Balancers { services: Vec::new(), advertisements: None });
+            return Ok(Balancers { is_forbidden: true, ..Balancers::default() });
         };
         if services.is_empty() {
-            return Ok(Balancers { services, advertisements: None });
+            return Ok(Balancers::default());
         }
 
         let mut advertisements = Vec::new();
@@ -95,21 +120,18 @@ impl Watch {
             let path = format!("/apis/metallb.io/v1beta1/{resource}");
             let what = "list the advertisements of MetalLB";
             let Some(found) = api::objects(what, &self.kube, &path, ListParams::default()).await? else {
-                return Ok(Balancers { services, advertisements: None });
+                return Ok(Balancers { services, ..Balancers::default() });
             };
             advertisements.extend(found);
         }
-        Ok(Balancers { services, advertisements: Some(advertisements) })
+        Ok(Balancers { services, advertisements: Some(advertisements), is_forbidden: false })
     }
 
     /// Returns the Services that get traffic from a load balancer.
     pub(crate) async fn balancers_with_address(&self) -> Result<Vec<Json>> {
         let mut shared = self.shared.lock().await;
-        if shared.marks.balancers.is_none() {
-            shared.marks.balancers = Some(self.read_balancers().await?);
-        }
-        let all = shared.marks.balancers.iter().flat_map(|all| &all.services);
-        Ok(all.filter(|service| balancers::has_address(service)).cloned().collect())
+        let all = self.balancers(&mut shared.marks.balancers).await?;
+        Ok(all.services.iter().filter(|service| balancers::has_address(service)).cloned().collect())
     }
 
     /// Returns the groups of all Services, or `None` if kup lacks a right to find them.
@@ -131,8 +153,13 @@ impl Watch {
             }
 
             // All nodes serve a Service, unless its traffic policy is `Local`: then only those with its endpoints do.
-            let nodes = balancers::is_local(service).then(|| endpoints.remove(&name).unwrap_or_default());
-            let group = Group { service: name, nodes };
+            // Without endpoints, its next pod can start on any node.
+            let mut nodes = None;
+            if balancers::is_local(service) {
+                nodes = endpoints.remove(&name).filter(|nodes| !nodes.is_empty());
+            }
+            let is_down = balancers::is_local(service) && nodes.is_none();
+            let group = Group { service: name, nodes, is_down };
 
             // Each advertisement can serve another network, so none of them replaces another one.
             for advertisement in all.advertisements.as_deref().unwrap_or_default() {
@@ -140,7 +167,7 @@ impl Watch {
                     && let Some(mut nodes) = self.selected_by(advertisement)
                 {
                     nodes.retain(|node| group.has(node));
-                    groups.push(Group { service: group.service.clone(), nodes: Some(nodes) });
+                    groups.push(Group { service: group.service.clone(), nodes: Some(nodes), is_down });
                 }
             }
             groups.push(group);
@@ -198,8 +225,7 @@ impl Watch {
 
             if !others.gets_traffic.contains_key(name) {
                 let live = api::find_live_node(&self.kube, name).await?;
-                let gets_traffic =
-                    live.is_some_and(|live| live.is_ready() && !live.has_marks.contains(&NO_TRAFFIC));
+                let gets_traffic = live.is_some_and(|live| others.counts(&live));
                 others.gets_traffic.insert(name.clone(), gets_traffic);
             }
             if others.gets_traffic[name] {
@@ -210,60 +236,11 @@ impl Watch {
     }
 
     /// Returns whether this run has decided to take a node out of the load balancers, and has not returned it.
-    fn is_leaving(&self, node: &str) -> bool {
+    pub(super) fn is_leaving(&self, node: &str) -> bool {
         self.state()
             .notes
             .nodes
             .get(node)
             .is_some_and(|note| !note.is_back && note.marks.contains(NO_TRAFFIC))
-    }
-
-    /// Returns a node to the load balancers as soon as the nodes that were to replace it do not serve any more.
-    pub(super) async fn guard_traffic(&self) {
-        if self.drains.is_empty() {
-            return;
-        }
-        loop {
-            self.await_work().await;
-            self.session.ports.clock.sleep(POLL_INTERVAL).await;
-            if let Err(failure) = self.return_needed_node().await {
-                tracing::debug!(failure.message, "kup does not know whether the load balancers need a node");
-            }
-        }
-    }
-
-    /// Puts a leaving node back into the load balancers if no other node serves one of its Services. One call puts back at most one.
-    async fn return_needed_node(&self) -> Result<()> {
-        let mut leaving: Vec<String> = self.state().notes.nodes.keys().cloned().collect();
-        leaving.retain(|node| self.is_leaving(node));
-        if leaving.is_empty() {
-            return Ok(());
-        }
-
-        let _lock = self.decisions.lock().await;
-        let mut shared = self.shared.lock().await;
-        if shared.marks.balancers.is_none() {
-            shared.marks.balancers = Some(self.read_balancers().await?);
-        }
-        let Some(all) = &shared.marks.balancers else { return Ok(()) };
-        let Some(groups) = self.groups(all).await? else { return Ok(()) };
-
-        let mut others = Others::serving();
-        for node in &leaving {
-            let Some(service) = self.group_that_needs(node, &groups, &mut others).await? else { continue };
-            // If the drain has not set the label yet, the next round removes it.
-            if marks::return_to_balancers(&self.kube, node).await? {
-                let mut state = self.state();
-                if let Some(note) = state.notes.nodes.get_mut(node) {
-                    note.marks.remove(NO_TRAFFIC);
-                }
-                let service = failure::printable(&service);
-                state.warn(format!(
-                    "{node} returned to the load balancers early: no other node served {service}"
-                ));
-                break;
-            }
-        }
-        Ok(())
     }
 }

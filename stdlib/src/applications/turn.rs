@@ -189,7 +189,7 @@ impl Watch {
 
         let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
         let _lock = self.decisions.lock().await;
-        let marks = self.marks_for(&live, step).await?;
+        let marks::Marks { keys, traffic } = self.marks_for(&live, step).await?;
         let objects = self.objects_of(node).await?;
 
         // Other lanes may have reserved pods in the meantime.
@@ -211,16 +211,25 @@ impl Watch {
             ..NodeNote::default()
         });
         note.is_back = false;
-        note.marks.extend(marks);
+        note.marks.remove(api::NO_TRAFFIC);
+        note.marks.extend(keys);
         note.objects.extend(objects.iter().map(|object| object.name.clone()));
 
         // Write to the journal only if something is new.
         let counts = state.note_pods(node, &mut note, self.now());
         let objects = state.objects_to_note(&objects);
-        if known.as_ref() != Some(&note) || !counts.is_empty() || !objects.is_empty() {
+        let has_new_traffic = traffic.is_some() && traffic.as_ref() != state.notes.traffic.get(node);
+        if known.as_ref() != Some(&note) || has_new_traffic || !counts.is_empty() || !objects.is_empty() {
             self.record(
                 &mut state,
-                Noted { node: node.to_string(), before: Some(note), counts, objects, baseline: None },
+                Noted {
+                    node: node.to_string(),
+                    before: Some(note),
+                    counts,
+                    objects,
+                    baseline: None,
+                    traffic,
+                },
             );
         }
         state.waits.remove(node);

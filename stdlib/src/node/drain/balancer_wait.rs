@@ -1,8 +1,9 @@
 //! The wait of a drain for the load balancers of Services. kube-proxy passes their traffic on while the pods leave. So only the pods
 //! behind such a Service wait, and the end of the drain.
 
-use super::pods::DrainedPod;
+use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
+use crate::api::Source;
 use crate::applications::Watch;
 use crate::scheduling::{balancers, marks};
 use crate::verb::*;
@@ -25,7 +26,22 @@ pub(super) async fn add_marks(
     Ok(())
 }
 
-/// Delays the eviction of the pods behind a load balancer until the wait is over. `pods` are those of `work`, in the same order.
+/// Begins the wait for a node that could not leave the load balancers at its cordon, as soon as it can.
+pub(super) async fn leave_late(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+) -> Result<()> {
+    let Some(watch) = Watch::of(cx) else { return Ok(()) };
+    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else { return Ok(()) };
+
+    work.leaves_balancers = work.leaves_balancers.max(Some(since + args::duration(cx, "balancer_wait")?));
+    let pods = pods_on(kube, node, Source::Cache).await?;
+    delay_pods(cx, node, work, &pods).await
+}
+
+/// Delays the eviction of the pods behind a load balancer until the wait is over.
 pub(super) async fn delay_pods(
     cx: &Context,
     node: &str,
@@ -36,7 +52,8 @@ pub(super) async fn delay_pods(
     let Some(why) = reason(work, node, cx.ports.clock.wall()) else { return Ok(()) };
 
     let services = watch.balancers_with_address().await?;
-    for (victim, pod) in work.pods.iter_mut().zip(pods) {
+    for victim in &mut work.pods {
+        let Some(pod) = victim.find(pods) else { continue };
         if services.iter().any(|service| balancers::may_reach(service, &pod.target.namespace, &pod.labels)) {
             victim.retry = until;
             victim.why = why.clone();

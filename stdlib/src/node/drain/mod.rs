@@ -186,6 +186,7 @@ async fn step(
         return Ok(Some(reason));
     }
 
+    balancer_wait::leave_late(cx, kube, node, work).await?;
     let now = cx.ports.clock.wall();
     let for_balancers = balancer_wait::reason(work, node, now);
     if for_balancers.is_some() && work.pods.is_empty() {
@@ -285,6 +286,7 @@ async fn finish(
     pods: &[DrainedPod],
     now: Duration,
 ) -> Result<Problem> {
+    balancer_wait::leave_late(cx, kube, node, work).await?;
     if let Some(reason) = balancer_wait::reason(work, node, now) {
         return Ok(Some(reason));
     }

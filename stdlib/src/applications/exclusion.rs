@@ -1,0 +1,141 @@
+//! One rule for load balancers: a drained node is excluded from them whenever other nodes can serve each Service. kup applies it
+//! before the cordon, before each round of evictions, when the node is empty, and every few seconds until the uncordon.
+
+use std::collections::BTreeSet;
+
+use engine::applications::{Noted, Traffic};
+
+use super::Watch;
+use super::traffic::{Balancers, Group, Others};
+use crate::api::{LiveNode, NO_TRAFFIC};
+use crate::scheduling::marks;
+use crate::verb::*;
+
+/// How often kup checks which nodes serve.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+fn has_own_label(node: &LiveNode) -> bool {
+    marks::own(node).any(|mark| mark == NO_TRAFFIC)
+}
+
+impl Watch {
+    /// Decides about a node before its cordon. Returns `None` if it is in no load balancer that kup knows of.
+    pub(super) async fn traffic_at_turn(
+        &self,
+        node: &LiveNode,
+        all: &Balancers,
+        may_exclude: bool,
+    ) -> Result<Option<Traffic>> {
+        if may_exclude && all.is_forbidden {
+            let text = "kup lacks the right `list services`, so it takes no node out of a load balancer";
+            self.state().warn(text.to_string());
+        }
+        // kubeadm labels control plane nodes permanently.
+        if node.has_marks.contains(&NO_TRAFFIC) {
+            return Ok(if has_own_label(node) { Some(Traffic::Excluded) } else { None });
+        }
+        if all.is_empty() {
+            return Ok(None);
+        }
+        if !may_exclude {
+            return Ok(Some(Traffic::Unmanaged));
+        }
+
+        let Some(groups) = self.groups(all).await? else { return Ok(Some(Traffic::Unmanaged)) };
+        let service = self.group_that_needs(&node.name, &groups, &mut Others::staying()).await?;
+        Ok(Some(service.map_or(Traffic::Excluded, Traffic::NeededBy)))
+    }
+
+    /// Decides again about a node that a Service has needed. Returns when it left the load balancers, if that was since the last call.
+    pub(crate) async fn exclude_during_drain(&self, node: &str) -> Result<Option<Duration>> {
+        if self.needed_by(node).is_some() {
+            let _lock = self.decisions.lock().await;
+            if let Some(groups) = self.current_groups().await? {
+                self.exclude_if_spare(node, &groups).await?;
+            }
+        }
+        Ok(self.state().excluded_at.remove(node))
+    }
+
+    /// Keeps applying the rule to all drained nodes.
+    pub(super) async fn guard_traffic(&self) {
+        if self.drains.is_empty() {
+            return;
+        }
+        loop {
+            self.await_work().await;
+            self.session.ports.clock.sleep(POLL_INTERVAL).await;
+            if let Err(failure) = self.update_exclusions().await {
+                tracing::debug!(failure.message, "kup does not know whether the load balancers need a node");
+            }
+        }
+    }
+
+    async fn update_exclusions(&self) -> Result<()> {
+        let mut nodes: Vec<String> = self.state().notes.nodes.keys().cloned().collect();
+        nodes.retain(|node| self.is_leaving(node) || self.needed_by(node).is_some());
+        if nodes.is_empty() {
+            return Ok(());
+        }
+
+        let _lock = self.decisions.lock().await;
+        let Some(groups) = self.current_groups().await? else { return Ok(()) };
+        let mut others = Others::serving();
+        for node in &nodes {
+            if let Some(service) = self.needed_by(node) {
+                // A DaemonSet pod is down while its node reboots, and must receive traffic as soon as it is back.
+                if !groups.iter().any(|group| group.is_outage_of(&service)) {
+                    self.exclude_if_spare(node, &groups).await?;
+                }
+            } else if let Some(service) = self.group_that_needs(node, &groups, &mut others).await?
+                && marks::return_to_balancers(&self.kube, node).await?
+            {
+                // One node may be enough, so the others wait for the next round.
+                self.record_traffic(node, Traffic::NeededBy(service));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Labels a node unless a Service needs it. The caller holds the lock for decisions.
+    async fn exclude_if_spare(&self, node: &str, groups: &[Group]) -> Result<()> {
+        if self.is_leaving(node) {
+            return Ok(());
+        }
+        if let Some(service) = self.group_that_needs(node, groups, &mut Others::staying()).await? {
+            self.record_traffic(node, Traffic::NeededBy(service));
+            return Ok(());
+        }
+
+        // The label can exist already, after a crash or a lost response.
+        let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(()) };
+        let label = BTreeSet::from([NO_TRAFFIC.to_string()]);
+        if live.has_marks.contains(&NO_TRAFFIC) || marks::add(&self.kube, node, &label).await? {
+            self.state().excluded_at.insert(node.to_string(), self.session.ports.clock.wall());
+            self.record_traffic(node, Traffic::Excluded);
+        }
+        Ok(())
+    }
+
+    async fn current_groups(&self) -> Result<Option<Vec<Group>>> {
+        let mut shared = self.shared.lock().await;
+        let all = self.balancers(&mut shared.marks.balancers).await?;
+        self.groups(all).await
+    }
+
+    /// Returns the Service for which a drained node is still in the load balancers.
+    fn needed_by(&self, node: &str) -> Option<String> {
+        let state = self.state();
+        let Traffic::NeededBy(service) = state.notes.traffic.get(node)? else { return None };
+        if state.notes.nodes.get(node)?.is_back { None } else { Some(service.clone()) }
+    }
+
+    fn record_traffic(&self, node: &str, traffic: Traffic) {
+        let mut state = self.state();
+        if state.notes.traffic.get(node) != Some(&traffic) {
+            let noted = Noted { node: node.to_string(), traffic: Some(traffic), ..Noted::default() };
+            self.record(&mut state, noted);
+        }
+    }
+}
