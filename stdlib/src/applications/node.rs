@@ -53,8 +53,8 @@ impl Watch {
         let pod = self.read_pod(parts(&obstacle.place).0, name).await;
         let mut reason =
             obstacle.reason.because(pod.as_ref().and_then(health::pod::not_ready).unwrap_or_default());
-        if let Some(pod) = pod.filter(|pod| health::blame::is_stuck(&self.session, pod)) {
-            reason = reason.because(health::blame::judge(&self.session, &pod).await);
+        if let Some(pod) = pod {
+            reason = reason.because(health::blame::details(&self.session, &pod).await);
         }
         Ok(Some(reason))
     }

@@ -54,7 +54,7 @@ pub(crate) async fn find_unready(
     Some(reason.because(judge(session, pod).await))
 }
 
-/// Judges the pod that a problem is about, if it is one of these and its containers are stuck. Waits call this at each check, so it
+/// Adds the details of the pod that a problem is about, if it is one of these. Waits call this at each check, so it
 /// sends no request for a pod that only starts.
 pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) -> Problem {
     let problem = problem?;
@@ -62,8 +62,36 @@ pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) 
         let own = [not_ready(pod), not_ready_anywhere(pod), cluster::stuck(cx, pod)];
         own.iter().flatten().any(|own| problem.parts().ends_with(&own.parts()))
     };
-    let Some(pod) = pods.iter().filter(|pod| is_stuck(cx, pod)).find(is_meant) else { return Some(problem) };
-    Some(problem.because(judge(cx, pod).await))
+    let Some(pod) = pods.iter().filter(|pod| is_stuck(cx, pod) || stays_unready(cx, pod)).find(is_meant)
+    else {
+        return Some(problem);
+    };
+    Some(problem.because(details(cx, pod).await))
+}
+
+/// Judges a pod only if it is stuck. A running pod gets its last warning, which does not show who is at fault.
+pub(crate) async fn details(session: &Session, pod: &Pod) -> Reason {
+    if is_stuck(session, pod) { judge(session, pod).await } else { probe_warning(session, pod).await }
+}
+
+/// Returns whether a pod runs, but has not been Ready for longer than a usual start takes.
+fn stays_unready(session: &Session, pod: &Pod) -> bool {
+    if api::is_ready(pod) || waiting(pod).is_some() || pod.metadata.deletion_timestamp.is_some() {
+        return false;
+    }
+    let now = timestamp(session.ports.clock.wall()).as_second();
+    let since = api::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref());
+    since.is_none_or(|time| time.0.as_second() + USUAL_START <= now)
+}
+
+/// Returns why a running pod stays unready. Only its events show this.
+async fn probe_warning(session: &Session, pod: &Pod) -> Reason {
+    let Some(kube) = &session.ports.kube else { return Reason::default() };
+    if !stays_unready(session, pod) {
+        return Reason::default();
+    }
+    let events = pod::events(kube, pod).await;
+    pod::warning_since_start(pod, &events).map(Reason::from).unwrap_or_default()
 }
 
 /// Returns whether the containers of a pod do not run, and are not just being created.
@@ -107,7 +135,7 @@ pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
 
     let found = api::find_live_node(kube, name).await.or_log().flatten();
     let Some(failed) = found.filter(|found| !found.is_ready()).and_then(|found| node::problem(&found)) else {
-        return verdict;
+        return verdict.because(probe_warning(session, pod).await);
     };
     // The status of a pod is old if its node does not answer.
     let is_down = failed.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
@@ -320,6 +348,32 @@ mod tests {
 
         add(&cluster, "w2", "StatefulSet", ("ErrImagePull", REFUSED), "");
         assert_eq!(culprit(&cluster).await, Culprit::workload("shop/StatefulSet/web").lasting());
+    }
+
+    #[tokio::test]
+    async fn a_running_pod_that_stays_unready_shows_its_last_warning() {
+        let felix = "Readiness probe failed: checking ... felix is not ready";
+        for (unready_for, event_age, causes) in [(60, 5, vec![felix]), (5, 5, vec![]), (60, 90, vec![])] {
+            let cluster = cluster();
+            let cx = context(&cluster, "w1", &[]).await;
+            let now = timestamp(cx.ports.clock.wall()).as_second();
+            let ago = |seconds: i64| jiff::Timestamp::from_second(now - seconds).unwrap().to_string();
+            cluster.pod("shop", "cni", "w1", |pod| {
+                pod["status"]["conditions"] =
+                    json!([{ "type": "Ready", "status": "False", "lastTransitionTime": ago(unready_for) }]);
+                pod["status"]["containerStatuses"] = json!([{ "name": "main", "restartCount": 0, "ready": false,
+                    "image": "cni:1", "imageID": "", "state": { "running": { "startedAt": ago(60) } } }]);
+            });
+            let event = json!({ "metadata": { "namespace": "shop", "name": "e" }, "involvedObject": { "uid": "uid-cni" },
+                "type": "Warning", "message": felix.replace(" ... ", "\n"), "lastTimestamp": ago(event_age) });
+            cluster.put("/api/v1/namespaces/shop/events/e", event);
+
+            let pod: Pod = serde_json::from_value(cluster.get("/api/v1/namespaces/shop/pods/cni")).unwrap();
+            let reason = with_verdict(&cx, not_ready(&pod), &[&pod]).await.unwrap();
+            assert_eq!(reason.causes(), causes);
+            assert_eq!(reason.culprit, None);
+            assert_eq!(unready(&cx, &pod).await.unwrap().causes(), causes);
+        }
     }
 
     #[tokio::test]

@@ -67,6 +67,25 @@ pub(crate) fn last_warning(events: &[Event]) -> Reason {
     }
 }
 
+/// Returns the last warning about a running pod, usually the output of its readiness probe. Warnings from before the start of its
+/// containers are about solved problems.
+pub(super) fn warning_since_start(pod: &Pod, events: &[Event]) -> Option<String> {
+    let start =
+        |status: &ContainerStatus| Some(status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0);
+    let started = api::statuses(pod).iter().filter_map(start).min();
+    let time = |event: &Event| event.last_timestamp.as_ref().map(|time| time.0);
+    let warnings =
+        events.iter().filter(|event| event.type_.as_deref() == Some("Warning") && time(event) >= started);
+    let message = warnings.max_by_key(|event| time(event))?.message.as_deref()?.trim();
+
+    // A probe can log other lines before or after its result.
+    let lines: Vec<&str> = message.lines().collect();
+    Some(match lines[..] {
+        [first, .., last] => format!("{} ... {}", short(first), short(last)),
+        _ => short(message),
+    })
+}
+
 /// Returns the error of the runtime in a message of the kubelet, so that its cause fits into a short quote.
 fn without_preamble(message: &str) -> &str {
     let is_of_sandbox = message.starts_with("Failed to create pod sandbox");
