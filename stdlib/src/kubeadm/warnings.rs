@@ -6,8 +6,15 @@ use serde::Serialize;
 use crate::host::words;
 use crate::verb::*;
 
-/// kubeadm logs this as a warning in each upgrade (cmd/kubeadm/app/phases/upgrade/postupgrade.go).
-const ROUTINE: &str = "Using temporary directory ";
+/// The beginnings of the warnings that need no action.
+const ROUTINE: [&str; 3] = [
+    // Each upgrade logs this (cmd/kubeadm/app/phases/upgrade/postupgrade.go).
+    "Using temporary directory ",
+    // The runtime keeps its own pause image, which works with any kubelet (cmd/kubeadm/app/preflight/checks.go).
+    "detected that the sandbox image ",
+    // `check machines` refuses the upgrade for which this matters.
+    "SystemVerification: cgroups v1 support is ",
+];
 
 /// The length of the longest warning.
 const CHARS: usize = 600;
@@ -91,7 +98,11 @@ fn read(said: &str) -> IndexSet<String> {
     let mut warnings = IndexSet::new();
     let mut lines = said.lines().map(str::trim);
     while let Some(line) = lines.next() {
-        let Some(mut text) = warning(line).filter(|text| !text.starts_with(ROUTINE)) else { continue };
+        let Some(mut text) = warning(line) else { continue };
+        if ROUTINE.iter().any(|start| text.starts_with(start)) {
+            continue;
+        }
+
         // A list follows in the next line.
         if text.ends_with(':') {
             text = format!("{text} {}", lines.next().unwrap_or_default());
@@ -129,17 +140,19 @@ mod tests {
         let said = "[upgrade/preflight] Running preflight checks
 \t[WARNING CoreDNSUnsupportedPlugins]: CoreDNS cannot migrate the following plugins:
 [Plugin \"grpc\" is unsupported]
-W1220 15:43:57.150917    6624 checks.go:827] the sandbox image is inconsistent
-W1220 15:43:58.150917    6625 checks.go:827] the sandbox image is inconsistent
+W1220 15:43:57.150917    6624 checks.go:827] unknown field
+W1220 15:43:58.150917    6625 checks.go:827] unknown field
 I1220 15:43:58.150917    6624 version.go:251] remote version is much newer
 W1220 15:46:28.438681    6624 postupgrade.go:116] Using temporary directory /etc/kubernetes/tmp/a for kubelet config.
+\t[WARNING SystemVerification]: cgroups v1 support is in maintenance mode, please migrate to cgroups v2
+W1220 15:46:29.150917    6624 checks.go:827] detected that the sandbox image \"pause:3.10\" of the container runtime is inconsistent
 [addons] WARNING: no ConfigMap
 ";
         assert_eq!(
             Vec::from_iter(read(said)),
             [
                 "kubeadm: CoreDNSUnsupportedPlugins: CoreDNS cannot migrate the following plugins: [Plugin \"grpc\" is unsupported]",
-                "kubeadm: the sandbox image is inconsistent",
+                "kubeadm: unknown field",
                 "kubeadm: no ConfigMap",
             ]
         );
