@@ -1,5 +1,5 @@
-//! Handles Ctrl-C, SIGTERM and SIGHUP. After the first signal, no new steps start. The second signal cancels
-//! the steps that can be cancelled safely. The third one ends kup immediately. This is safe, because the
+//! Handles Ctrl-C, SIGTERM and SIGHUP. After the first signal, no new steps start, and read-only waits end. The
+//! second signal cancels the steps that can be cancelled safely. The third one ends kup immediately. This is safe, because the
 //! journal is on disk and detached steps continue on their nodes. SIGHUP can only have the effect of a first
 //! signal.
 //!

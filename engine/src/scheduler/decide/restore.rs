@@ -121,8 +121,13 @@ impl Scheduler {
         if step.kind != Kind::Wait || state != StepState::Failed {
             return None;
         }
+        self.restart_before(id)
+    }
 
-        // The failed wait says something about the last restart only if no other wait has succeeded since.
+    /// Returns the last restart before a wait, unless another wait has succeeded since.
+    pub(super) fn restart_before(&self, id: StepId) -> Option<StepId> {
+        let plan = &self.plan;
+        let step = plan.step(id);
         let is_restart_or_wait = |other: &StepId| {
             let earlier = plan.step(*other);
             let has_run = self.state.step(*other).state == StepState::Done;

@@ -84,10 +84,10 @@ impl Scheduler {
         self.run.interrupts = self.run.interrupts.max(self.run.signals);
         self.start_pause(Stop { cause: StopCause::Signal, by, why });
 
-        // The first signal lets the running steps finish, the second one cancels those that it can, and the third one waits for none.
+        // The first signal ends only waits, the second one cancels the steps that it can, and the third one waits for none.
         match self.run.interrupts {
             _ if self.run.ending.is_some() => {}
-            0 | 1 => {}
+            0 | 1 => self.cancel_waits(),
             2 => self.cancel_what_is_safe(),
             _ => match std::mem::take(&mut self.run.after_stop) {
                 AfterStop::Pause(reason) => self.pause(reason),
@@ -145,6 +145,26 @@ impl Scheduler {
         if self.state.stops.is_new_pause(stop.cause) {
             self.record_stop(stop, StopAction::Pause);
         }
+    }
+
+    /// Ends the read-only waits on nodes. A node test continues, because it must remove its pod and record its result.
+    fn cancel_waits(&mut self) {
+        for id in self.plan.ids() {
+            let StepState::Running { phase } = self.state.step(id).state else { continue };
+            let step = self.plan.step(id);
+            let waits = step.kind == Kind::Wait || phase == Phase::Following;
+            let only_reads = step.effect == Effect::Reads && !step.long && step.tested_node().is_none();
+            if waits && only_reads && !self.verifies_server_restart(id) {
+                self.let_go(id);
+            }
+        }
+    }
+
+    /// Returns whether the failure of a wait could make the run restore an API server or an etcd member.
+    fn verifies_server_restart(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let is_on_server = step.node.as_ref().is_some_and(|node| self.servers.contains(node));
+        is_on_server && step.kind == Kind::Wait && self.restart_before(id).is_some()
     }
 
     /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are

@@ -260,3 +260,19 @@ fn a_journal_of_an_older_version_continues_forward() {
     driver.work_ends("c");
     assert_eq!(driver.asked(), ["probe d 1"]);
 }
+
+#[test]
+fn the_first_signal_ends_a_wait_on_a_node_but_no_change() {
+    let wait = Element::Step("b", |step| {
+        step.effect = Effect::Reads;
+        step.node = Some("w1".into());
+    });
+    let elements = [step("a"), Element::Parallel(vec![wait, step("c")]), step("d")];
+    let mut driver = with_work(&plan(OnFailure::Pause(String::new()), &elements));
+    let earlier = driver.asked().len();
+
+    driver.put(sigterm());
+    assert_eq!(driver.asked()[earlier..], ["cancel b 1"]);
+    driver.work_ends("c");
+    assert_eq!(driver.paused(), "interrupted by SIGTERM");
+}
