@@ -303,7 +303,7 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     }
 
-    // Another run can have caused these.
+    // These are no worse than when kup first counted them. The cause is unknown: it can be a rollout that this run has started.
     let mut earlier = Vec::new();
     let own: std::collections::HashSet<&str> = lowest.iter().map(|(name, _)| *name).collect();
     for name in harm.periods.keys().filter(|name| !own.contains(name.as_str())) {
@@ -313,7 +313,7 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     }
     if !earlier.is_empty() {
         let state = past.map_or("are missing".to_string(), |when| format!("were missing {when}"));
-        let text = format!("Pods {state}, but not because of this run: {}.", first_of(&earlier));
+        let text = format!("Pods {state}: {}.", first_of(&earlier));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     } else if lacking.is_empty() && sees_now && !is_over {
         sentences.push(match past {
