@@ -4,6 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/env.sh"
 [ -e "$HERE/layouts/$LAYOUT.sh" ] || die "LAYOUT=$LAYOUT is no file of $HERE/layouts"
+[ "$LAYOUT" != calico ] || "$HERE/check-stack.py" "$STACK"
 [ -e "$LAB/ctd/.v$FROM" ] || "$HERE/build.sh" "$FROM"
 [ -z "$OWN_KERNEL" ] || "$HERE/extras.sh" kernel
 [ ! -e "$RUN" ] || die "cluster $CLUSTER is up already: run down.sh first"
@@ -119,7 +120,7 @@ if [ -n "$WORKERS" ]; then
 fi
 op kubectl -n kube-system rollout status deploy/coredns --timeout=180s > /dev/null
 if [ -n "$WORKERS" ]; then
-  for i in $(seq 100); do op curl -sf -m 1 "http://$LB/" > /dev/null && break; [ "$i" = 100 ] && die "the web Service does not answer"; sleep 0.3; done
+  for i in $(seq 100); do op curl -sf -m 1 "http://$WEB/" > /dev/null && break; [ "$i" = 100 ] && die "the web Service does not answer"; sleep 0.3; done
 fi
 op kubectl -n kube-system wait --for=condition=Ready pod --all --timeout=120s > /dev/null
 say "up: $((SECONDS-t0)) s"
