@@ -38,12 +38,17 @@ from_cache() {
 }
 
 # An edited configuration file stays out. dpkg would take it for the original, and replace it in the next upgrade.
+# A deleted one is packed empty: dpkg respects a deletion only while the package lists the file.
 sort_configuration_files() {
   : > "$work/edited"
   # shellcheck disable=SC2016
   dpkg-query -W '-f=${Conffiles}\n' "$name" | while read -r path sum state; do
     [ -n "$path" ] || continue
     if [ -z "$state" ] && [ -f "$path" ] && [ "$(md5sum < "$path")" = "$sum  -" ]; then
+      echo "$path" >> "$root/DEBIAN/conffiles"
+    elif [ -z "$state" ] && [ ! -e "$path" ] && [ ! -L "$path" ]; then
+      mkdir -p "$root${path%/*}"
+      : > "$root$path"
       echo "$path" >> "$root/DEBIAN/conffiles"
     else
       echo "$path" >> "$work/edited"

@@ -17,7 +17,10 @@ fn build_deb(sh: &Shell, version: &str) {
     let file = |name: &str| sh.path(&format!("node/{name}")).display().to_string();
 
     sh.put(&format!("{version}/DEBIAN/control"), control);
-    sh.put(&format!("{version}/DEBIAN/conffiles"), format!("{}\n{}\n", file("edited"), file("usual")));
+    sh.put(
+        &format!("{version}/DEBIAN/conffiles"),
+        ["edited", "usual", "deleted"].map(|name| file(name) + "\n").concat(),
+    );
     sh.put_program(
         &format!("{version}/DEBIAN/postinst"),
         &format!("#!/bin/sh\necho {version} > {}\n", file("started")),
@@ -25,6 +28,7 @@ fn build_deb(sh: &Shell, version: &str) {
     sh.put_program(&format!("{root}/a program"), version);
     sh.put(&format!("{root}/edited"), format!("default of {version}"));
     sh.put(&format!("{root}/usual"), version);
+    sh.put(&format!("{root}/deleted"), version);
     sh.ask("ln -s 'a program' \"$2/link\" && dpkg-deb --build \"$1\" \"$1.deb\"", &[version, &root]);
 }
 
@@ -40,6 +44,7 @@ fn a_deb_that_is_packed_again_goes_back_and_an_edited_file_survives_the_next_upg
         build_deb(&sh, "2.2-1");
         sh.ask(INSTALL, &["1.7-1.deb"]);
         sh.put("node/edited", "mine");
+        sh.ask("rm node/deleted", &[]);
 
         let keep = |version: &str| {
             sh.ask(&code, &["deb", "kup/kept", "cache", "tool", version, &format!("tool_{version}.deb")])
@@ -55,6 +60,7 @@ fn a_deb_that_is_packed_again_goes_back_and_an_edited_file_survives_the_next_upg
                 .map(|name| sh.text(&format!("node/{name}")).trim().to_string());
             assert_eq!(texts, [version, version, version, "mine"], "{package}");
             assert_eq!(sh.mode("node/a program"), 0o755);
+            assert!(!sh.path("node/deleted").exists(), "{package}");
         }
 
         // The original is better, and an old copy goes.
