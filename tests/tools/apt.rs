@@ -193,7 +193,10 @@ impl Shell for System {
                 return Ok(Output { stdout, ..Output::default() });
             }
             // There is no running system.
-            "systemctl" | "journalctl" => return Ok(Output::default()),
+            "systemctl" if args.iter().any(|arg| arg.starts_with("kup-test-")) => {
+                return Ok(Output { stdout: "LoadState=not-found\n".into(), ..Output::default() });
+            }
+            "systemctl" | "systemd-run" | "journalctl" => return Ok(Output::default()),
             "sh" if args[1].contains("systemctl cat") => return Ok(Output::default()),
             "crio" => return Ok(Output { stdout: "crio version 1.33.2\n".into(), ..Output::default() }),
             _ => panic!("unexpected command: {:?}", command.argv),
@@ -415,5 +418,31 @@ fn an_old_package_that_apt_cannot_download_stops_the_installation() {
         system.put(LIST, old + &new, 0o644);
         begin(&cx, "install").await.unwrap();
         assert_eq!(system.version_of("kubeadm").await, "1.34.2-1.1");
+    });
+}
+
+#[test]
+fn the_undo_of_a_removal_restores_the_hold() {
+    let Some(system) = System::new() else { return };
+    system.put(LIST, system.offers("/all", &[("agent", "1.0")]), 0o644);
+
+    sim::runtime().block_on(async {
+        system.installs(&["agent"]).await;
+        assert!(system.run(&Command::change(["apt-mark", "hold", "agent"])).await.unwrap().ok());
+        let mut cx = system.step("keep");
+        let args = Arc::make_mut(&mut cx.args);
+        args.insert("names".into(), super::dnf::packages(&["agent"]).1);
+        args.insert("installed".into(), Value::Bool(false));
+
+        let action = operations::library::actions().get("ensure packages").unwrap().clone();
+        let Ok(Check::Needs { undo_state, .. }) = action.check(&cx).await else { panic!("it has no work") };
+        action.start(&cx, &undo_state).await.unwrap();
+        // The step's unit does not run here.
+        let remove = ["apt-get", "remove", "-y", "--allow-change-held-packages", "agent"];
+        assert!(system.run(&Command::change(remove)).await.unwrap().ok());
+
+        action.undo(&cx, &undo_state).await.unwrap();
+        assert_eq!(system.version_of("agent").await, "1.0");
+        assert_eq!(system.run(&Command::read(["apt-mark", "showhold"])).await.unwrap().stdout, "agent\n");
     });
 }

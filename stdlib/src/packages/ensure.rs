@@ -16,12 +16,20 @@ pub(crate) struct EnsurePackages;
 impl Action for EnsurePackages {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
-        let open = open_names(cx, &of_user(&host).await?).await?;
+        let packages = of_user(&host).await?;
+        let open = open_names(cx, &packages).await?;
         let (now, then) = states(cx);
         if open.is_empty() {
             return Ok(done(format!("{}: {then}", names(cx)?.join(", "))));
         }
-        Ok(needs(format!("{}: {now}", open.join(", ")), then))
+
+        // dpkg forgets the hold of a removed package, and a lock of zypper would block the undo. dnf's locks do neither.
+        let mut held = Vec::new();
+        if !args::is_true(cx, "installed") && host.packages() != Some(PackageManager::Dnf) && !cx.is_plan() {
+            held = if_available(packages.held(&open).await)?.unwrap_or_default();
+        }
+        let undo_state = if held.is_empty() { Value::None } else { record([("held", texts(&held))]) };
+        Ok(needs_with(format!("{}: {now}", open.join(", ")), then, undo_state))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -68,7 +76,7 @@ impl Action for EnsurePackages {
         .await
     }
 
-    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
+    async fn undo(&self, cx: &Context, state: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let packages = of_user(&host).await?;
         let Some(before) = read_list(cx, &host, "before").await? else {
@@ -92,14 +100,18 @@ impl Action for EnsurePackages {
 
         let removed: Vec<Package> =
             before.into_iter().filter(|one| !has(&after, one) && !has(&now, one)).collect();
-        if removed.is_empty() {
-            return Ok(());
+        let held = read_texts(state.get("held"));
+        if !removed.is_empty() {
+            let command = match old_packages::files(&packages, &removed).await? {
+                Some(files) => packages.tool.install_files(&packages, &files),
+                None => packages.install(&removed, InstallMode::Upgrade).await?,
+            };
+            if !held.is_empty() {
+                packages.unhold(&packages.held(&held).await?).await?;
+            }
+            packages.ask(command).await?;
         }
-        let command = match old_packages::files(&packages, &removed).await? {
-            Some(files) => packages.tool.install_files(&packages, &files),
-            None => packages.install(&removed, InstallMode::Upgrade).await?,
-        };
-        packages.ask(command).await
+        packages.hold(&held).await
     }
 
     async fn clean(&self, cx: &Context) {
