@@ -104,6 +104,8 @@ kinds! {
     UNHELD_PACKAGES: "unheld-packages", Node;
     /// An undo would not find the installed package of a node.
     NO_OLD_PACKAGE: "no-old-package", Node;
+    /// A package that the playbook names cannot be installed or removed.
+    PACKAGE: "package", Object;
     /// The container runtime of a node does not fit the target. The place can also be a step between two releases.
     RUNTIME: "runtime", Object;
     /// A new container runtime ignores a setting of the user. The place is the setting, so it is the same for all nodes.

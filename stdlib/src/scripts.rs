@@ -18,6 +18,7 @@ scripts! {
     COPY_SQLITE: sh, "kup-copy-sqlite", "etcd/copy_sqlite.sh";
     DNS: bash, "kup-dns", "validate/dns.sh";
     ETCD_LOG: sh, "kup-etcd-log", "kubeadm/etcd_log.sh";
+    FRESH_INDEX: sh, "kup-fresh-index", "packages/fresh_index.sh";
     KEEP: sh, "kup-keep", "packages/keep.sh";
     KUBELET: sh, "kup-kubelet", "inventory/kubelet.sh";
     LIST: sh, "kup-list", "leftovers/list.sh";

@@ -39,6 +39,8 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
             "write static pods",
         ],
     ),
+    // The dry run of a package depends on the earlier steps that change packages.
+    ("stdlib/src/packages/of_plan.rs", &["ensure packages", "install runtime", "os upgrade"]),
     // A plan gets the checks that its verbs need, unless it has them.
     (
         "stdlib/src/preflight/of_plan/mod.rs",

@@ -18,6 +18,7 @@ mod inventories;
 mod kubeconfigs;
 mod lint;
 mod lock;
+mod package_plans;
 mod powershell;
 mod prometheus;
 mod recorded;

@@ -24,6 +24,9 @@ pub(super) async fn run(process: &Process, argv: &[&str], names: &[&str], comman
     if let (["systemctl", verb, ..], [name]) = (argv, names) {
         return service(process, verb, systemctl::name(name), command).await;
     }
+    if argv.iter().any(|word| ["--assumeno", "--dry-run", "--simulate", "--test"].contains(word)) {
+        return Ok(success(""));
+    }
 
     while let Some(lock) = locks(process).next() {
         process.sleep(lock.left).await?;

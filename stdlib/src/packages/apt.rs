@@ -1,5 +1,6 @@
 //! apt, on Debian and Ubuntu.
 
+use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
@@ -133,6 +134,30 @@ impl Tool for Apt {
 
     fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
         apt_get("install -y -q --no-install-recommends --no-remove", [&words_of("--"), names].concat())
+    }
+
+    async fn try_install(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Refusal>> {
+        // Without a terminal, apt is too quiet to say that a name is virtual.
+        let line = "apt-get install --simulate -q=0 --no-install-recommends -o APT::Color=0 --";
+        let output = packages.host.run(dry_run::command(line, names, is_fresh)).await?;
+
+        let mut refusals = dry_run::missing(&output, names, "Unable to locate package ", "\n");
+        refusals.extend(dry_run::missing(&output, names, "Package '", "' has no installation candidate"));
+        refusals.extend(dry_run::missing(&output, names, "' instead of '", "'"));
+        for line in output.stdout.lines() {
+            if let ["Remv" | "Purg", name, ..] = line.split(' ').collect::<Vec<_>>()[..] {
+                refusals.push(dry_run::conflict(&format!("this would remove {name}")));
+            }
+        }
+        if let Some((_, unmet)) = output.stdout.split_once("have unmet dependencies:") {
+            refusals.push(dry_run::conflict(unmet));
+        }
+        if output.ok() { Ok(refusals) } else { dry_run::explained(refusals, &output) }
     }
 
     fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {

@@ -1,6 +1,7 @@
 //! dnf 4 and dnf5, on Fedora, RHEL and similar systems. A hold is an entry of versionlock. An `exclude` is not a hold: kup
 //! disables it for single commands, so it is never lost.
 
+use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
@@ -125,6 +126,27 @@ impl Tool for Dnf {
 
     fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
         Command::change([&words_of("dnf -y install --setopt=install_weak_deps=False"), names].concat())
+    }
+
+    async fn try_install(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Refusal>> {
+        // A skipped repository would look like a missing package.
+        let fresh = if is_fresh { "--refresh --setopt=*.skip_if_unavailable=False" } else { "" };
+        let line = format!("dnf install --assumeno {fresh} --setopt=install_weak_deps=False");
+        let output = packages.host.run(Command::read([&words_of(&line), names].concat()).as_root()).await?;
+        if output.ok()
+            || [&output.stdout, &output.stderr].iter().any(|said| said.contains("Operation aborted"))
+        {
+            return Ok(Vec::new());
+        }
+
+        let mut refusals = dry_run::missing(&output, names, "No match for argument: ", "\n");
+        refusals.extend(dry_run::solver_problems(&output.stderr));
+        dry_run::explained(refusals, &output)
     }
 
     fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {

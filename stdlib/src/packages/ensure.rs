@@ -62,7 +62,9 @@ impl Action for EnsurePackages {
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         background::follow(cx, handle, WHAT, async |host, output| {
             let packages = of_user(&host).await?;
-            packages.expect(WHAT, &output).await?;
+            if let Err(failure) = packages.expect(WHAT, &output).await {
+                return Err(with_cause(cx, &packages, failure).await);
+            }
             write_list(cx, &packages, "after").await?;
 
             let open = open_names(cx, &packages).await?;
@@ -119,7 +121,20 @@ impl Action for EnsurePackages {
     }
 }
 
-async fn of_user(host: &Host) -> Result<Packages<'_>> {
+/// Names the package that is missing or in the way. The error of apt does not.
+async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> Failure {
+    if failure.class == Class::Final
+        && args::is_true(cx, "installed")
+        && let Some(open) = open_names(cx, packages).await.or_log()
+        && let Some(refusals) = packages.tool.try_install(packages, &open, false).await.or_log()
+        && let Some(refusal) = refusals.first()
+    {
+        return refusal.failure(&packages.host.name, &open, true).with_output(failure.output);
+    }
+    failure
+}
+
+pub(super) async fn of_user(host: &Host) -> Result<Packages<'_>> {
     Ok(Packages::of(host).await?.of_project(Project::Other))
 }
 
@@ -136,7 +151,7 @@ fn states(cx: &Context) -> (&'static str, &'static str) {
     }
 }
 
-fn names(cx: &Context) -> Result<Vec<String>> {
+pub(super) fn names(cx: &Context) -> Result<Vec<String>> {
     let names = args::words(cx, "names")?;
     for name in &names {
         let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())

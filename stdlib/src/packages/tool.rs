@@ -1,5 +1,6 @@
 //! What kup needs from a package manager, and the list of distributions. `apt.rs`, `dnf.rs` and `zypper.rs` implement it.
 
+use super::dry_run::Refusal;
 use super::format::Format;
 use super::repository::Repository;
 use super::{InstallMode, Package, Packages, apt, dnf, zypper};
@@ -108,6 +109,14 @@ pub(super) trait Tool: Sync {
 
     /// Returns the command that installs the newest versions of some packages, and removes no other one.
     fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command;
+
+    /// Returns why that command would fail, and changes no package. With `is_fresh`, it asks the repositories themselves.
+    async fn try_install(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Refusal>>;
 
     /// Returns the command that installs the files of packages, also older ones. It needs no repository.
     fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command;

@@ -1,6 +1,7 @@
 //! zypper, on SLES and openSUSE Leap. A hold is a lock with the plain name of a package. zypper ignores `exclude` in the file of
 //! a repository. All answers and exit codes are those of zypper 1.14.42; see `tests/tools/zypper.rs`.
 
+use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
@@ -113,6 +114,23 @@ impl Tool for Zypper {
 
     fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command {
         change(packages, "--no-refresh install --no-recommends --name --", names)
+    }
+
+    async fn try_install(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Refusal>> {
+        let line = "zypper -n --no-refresh install --dry-run --no-recommends --name --";
+        let output = packages.host.run(dry_run::command(line, names, is_fresh)).await?;
+        if self.is_success(&output) {
+            return Ok(Vec::new());
+        }
+
+        let mut refusals = dry_run::missing(&output, names, "'", "' not found");
+        refusals.extend(dry_run::solver_problems(&output.stdout));
+        dry_run::explained(refusals, &output)
     }
 
     fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command {

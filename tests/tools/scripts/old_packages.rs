@@ -1,4 +1,4 @@
-//! The script that keeps the installed packages, with the real dpkg and the real rpm. Their databases are in the folder of the test.
+//! The scripts for packages, with the real dpkg and the real rpm. Their databases are in the folder of the test.
 
 use super::{Shell, script, shells};
 use crate::support::tool;
@@ -131,5 +131,19 @@ fn an_rpm_is_kept_only_if_a_cache_has_the_installed_one() {
         sh.ask("cp $(find repository -name 'tool-1.7*.rpm') cache/", &[]);
         assert_eq!(keep(), "");
         assert!(sh.path("kup/kept/tool.rpm").exists());
+    }
+}
+
+#[test]
+fn a_fresh_index_is_temporary_and_a_failed_download_prevents_the_dry_run() {
+    let zypper =
+        "zypper() { echo \"$2\" > index; if [ \"$3\" = install ]; then return 104; fi; [ ! -e down ]; }";
+    let code = format!("{zypper}\n{}", script("stdlib/src/packages/fresh_index.sh"));
+    for sh in shells() {
+        for exit in [104, 125] {
+            assert_eq!(sh.run(&code, &["zypper", "install"]).code, exit);
+            assert!(!sh.path(sh.text("index").trim()).exists());
+            sh.put("down", "");
+        }
     }
 }

@@ -117,6 +117,9 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(l2_announcements::warning(&cx, plan, own).await);
     all.extend(refused_pods(&cx, plan, has_check("check webhooks")).await);
+    for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
+        all.push(Found { step, refuses, finding });
+    }
     for (step, finding) in node_test::of_plan::warnings(&cx, plan).await {
         all.push(Found { step, refuses: false, finding });
     }
