@@ -12,6 +12,7 @@ mod editors;
 mod eks;
 mod emulation;
 mod etcd;
+mod fields;
 mod fleet;
 mod helm;
 mod inventories;

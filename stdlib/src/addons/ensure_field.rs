@@ -2,6 +2,7 @@
 
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 
+use super::field_diff::listing;
 use super::manifest::{ApiLookup, ObjectName};
 use crate::verb::*;
 
@@ -16,6 +17,9 @@ const USUAL_APIS: [&str; 8] = [
     "storage.k8s.io/v1",
     "admissionregistration.k8s.io/v1",
 ];
+
+/// The maximum number of keys in a field path.
+const MAX_DEPTH: usize = 100;
 
 /// Implements the three verbs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,7 +38,7 @@ impl Action for Ensure {
 
         let now = at(&object, &path);
         let wanted = self.wanted(cx, &target, now);
-        if *now == wanted {
+        if target.has(&object, &path, &wanted).await? {
             return Ok(done(format!("{} has {}", target.name.title(), shown(now))));
         }
         Ok(needs_with(shown(now), shown(&wanted), Value::Text(now.to_string())))
@@ -44,15 +48,13 @@ impl Action for Ensure {
         let path = self.path(cx)?;
         let target = Target::of(cx, *self).await?;
         let object = target.read().await?.ok_or_else(|| target.missing())?;
-        let wanted = self.wanted(cx, &target, at(&object, &path));
-
-        // The API drops a field that it does not know, and a webhook can change a value.
-        let stored = target.write(&object, &path, wanted.clone()).await?;
-        if *at(&stored, &path) != wanted {
-            let text = format!("{} has {} after the change", target.name.title(), shown(at(&stored, &path)));
-            return Err(Failure::last(text)
-                .with_hint("check the name of the field, and write the value as the API does"));
+        let mut wanted = self.wanted(cx, &target, at(&object, &path));
+        if !target.stores_verbatim {
+            wanted = target.accepted_form(&object, &path, wanted).await?;
         }
+
+        let stored = target.write(&object, &path, wanted.clone(), PatchParams::default()).await?;
+        target.expect_stored(at(&stored, &path), &wanted)?;
         Ok(Progress::Done(Value::None))
     }
 
@@ -61,14 +63,45 @@ impl Action for Ensure {
             .map_err(|error| Failure::last(format!("the journal has no old value: {error}")))?;
         let path = self.path(cx)?;
         let target = Target::of(cx, *self).await?;
-        match target.read().await? {
-            Some(object) if *at(&object, &path) != old => target.write(&object, &path, old).await.map(drop),
-            Some(_) | None => Ok(()),
+        let Some(object) = target.read().await? else { return Ok(()) };
+        let now = at(&object, &path);
+        if *now == old {
+            return Ok(());
         }
+
+        // The type of the value depends on the old one, unless the API has demanded another.
+        let written = self.wanted(cx, &target, now);
+        if !cx.again
+            && *now != self.wanted(cx, &target, &old)
+            && !target.has(&object, &path, &written).await?
+        {
+            let subject = self.subject(cx, &target.name.title())?;
+            let text = format!("{subject} was edited after this step: {}", edit(&written, now));
+            // The rollback of one node accepts no decision about an undo.
+            if cx.repairs_node {
+                let hint = format!("restore {} with `kubectl edit`, and roll back again", shown(&old));
+                return Err(Failure::last(text).with_hint(hint));
+            }
+            let hint =
+                format!("`kup skip` keeps this edit; `kup retry` discards it, and restores {}", shown(&old));
+            return Err(Failure::last(text)
+                .with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY])));
+        }
+        target.write(&object, &path, old, PatchParams::default()).await.map(drop)
     }
 }
 
 impl Ensure {
+    /// Returns the name of the value in messages, such as `Node w1 label zone`.
+    fn subject(self, cx: &Context, object: &str) -> Result<String> {
+        let key = args::text(cx, "key")?;
+        Ok(match self {
+            Ensure::Label => format!("{object} label {key}"),
+            Ensure::Annotation => format!("{object} annotation {key}"),
+            Ensure::Field => format!("{object} {key}"),
+        })
+    }
+
     /// Returns the keys from the object down to the value.
     fn path(self, cx: &Context) -> Result<Vec<String>> {
         let key = args::text(cx, "key")?;
@@ -88,14 +121,24 @@ impl Ensure {
         if path.last().is_none_or(String::is_empty) {
             return Err(Failure::last("the key is empty").for_certain());
         }
+        if path.len() > MAX_DEPTH {
+            let text = format!("the field path has {} parts, but the limit is {MAX_DEPTH}", path.len());
+            return Err(Failure::last(text)
+                .with_hint("put a key with dots in brackets: `data[app.conf]`")
+                .for_certain());
+        }
         Ok(path)
     }
 
     /// Returns the value of the step. In a field, `3` and `true` are no texts, unless the field has a text now.
     fn wanted(self, cx: &Context, target: &Target, now: &Json) -> Json {
         let Some(text) = args::optional_text(cx, "value") else { return Json::Null };
-        let is_text = self != Ensure::Field || now.is_string() || target.name.kind == "ConfigMap";
-        serde_json::from_str(text).ok().filter(|_| !is_text).unwrap_or_else(|| json!(text))
+        match serde_json::from_str::<Json>(text) {
+            _ if target.stores_verbatim => json!(text),
+            // A field such as `maxSurge` takes a percentage or a number.
+            Ok(value) if !now.is_string() || (is_percentage(now) && value.is_u64()) => value,
+            Ok(_) | Err(_) => json!(text),
+        }
     }
 }
 
@@ -103,6 +146,8 @@ impl Ensure {
 struct Target {
     name: ObjectName,
     api: Api<DynamicObject>,
+    /// Whether the value is a string that the API never converts.
+    stores_verbatim: bool,
 }
 
 impl Target {
@@ -127,7 +172,8 @@ impl Target {
             let mut name =
                 ObjectName { version: version.into(), kind, namespace: namespace.into(), name: name.into() };
             if let Some(api) = lookup.api_of(&mut name).await? {
-                return Ok(Target { name, api });
+                let stores_verbatim = verb != Ensure::Field || name.kind == "ConfigMap";
+                return Ok(Target { name, api, stores_verbatim });
             }
         }
         let hint =
@@ -145,8 +191,51 @@ impl Target {
             .with_hint("check `of` and `namespace`")
     }
 
+    /// Returns whether the object has this value, possibly in the API's own form.
+    async fn has(&self, object: &Json, path: &[String], value: &Json) -> Result<bool> {
+        let now = at(object, path);
+        if now == value {
+            return Ok(true);
+        }
+        if self.stores_verbatim || !may_be_stored_as(value, now) {
+            return Ok(false);
+        }
+        // A dry run needs the permission to patch, which a plan may lack. `start` reports an invalid value.
+        Ok(if_available(self.dry_run(object, path, value).await)?.as_ref() == Some(now))
+    }
+
+    /// Returns the value as a string or as JSON, whichever the API accepts. Fails if the API would store something else.
+    async fn accepted_form(&self, object: &Json, path: &[String], mut value: Json) -> Result<Json> {
+        let mut answer = self.dry_run(object, path, &value).await;
+        if answer.as_ref().is_err_and(|failure| failure.class == Class::Final)
+            && let Some(other) = other_type(&value)
+            && let Some(stored) = if_available(self.dry_run(object, path, &other).await)?
+        {
+            value = other;
+            answer = Ok(stored);
+        }
+        self.expect_stored(&answer?, &value)?;
+        Ok(value)
+    }
+
+    /// Fails if a default or a webhook has replaced the value.
+    fn expect_stored(&self, stored: &Json, sent: &Json) -> Result<()> {
+        if may_be_stored_as(sent, stored) {
+            return Ok(());
+        }
+        let text =
+            format!("the API stores {} instead of {} in {}", shown(stored), shown(sent), self.name.title());
+        Err(Failure::last(text).with_hint("check the name of the field, and write the value as the API does"))
+    }
+
+    /// Returns what the API would store. Without strict validation, a mistyped field would look like an omitted `false`.
+    async fn dry_run(&self, object: &Json, path: &[String], value: &Json) -> Result<Json> {
+        let params = PatchParams::default().dry_run().validation_strict();
+        Ok(at(&self.write(object, path, value.clone(), params).await?, path).clone())
+    }
+
     /// Sets a value, or removes it if it is null. Returns the object as the API has stored it.
-    async fn write(&self, object: &Json, path: &[String], value: Json) -> Result<Json> {
+    async fn write(&self, object: &Json, path: &[String], value: Json, params: PatchParams) -> Result<Json> {
         let mut patch = patch(object, path, value).ok_or_else(|| {
             let text = format!("{} has no place for `{}`", self.name.title(), path.join("."));
             Failure::last(text).with_hint("an index such as `[0]` must name an existing entry of a list")
@@ -157,9 +246,56 @@ impl Target {
         }
 
         let what = format!("change {}", self.name.title());
-        let params = PatchParams { field_manager: Some("kup".to_string()), ..PatchParams::default() };
+        let params = PatchParams { field_manager: Some("kup".to_string()), ..params };
         Ok(json!(api::call(&what, self.api.patch(&self.name.name, &params, &Patch::Merge(&patch))).await?))
     }
+}
+
+fn is_percentage(value: &Json) -> bool {
+    value.as_str().and_then(|text| text.strip_suffix('%')).is_some_and(|number| number.parse::<u32>().is_ok())
+}
+
+/// Returns `1` for `"1"`, and a string for a number or a boolean.
+fn other_type(value: &Json) -> Option<Json> {
+    match value {
+        Json::String(text) => text.parse::<i64>().ok().map(Json::from),
+        Json::Number(_) | Json::Bool(_) => Some(Json::String(value.to_string())),
+        Json::Null | Json::Array(_) | Json::Object(_) => None,
+    }
+}
+
+/// Returns whether the API may store one value as the other: it omits empty values, adds defaults and rewrites quantities.
+fn may_be_stored_as(sent: &Json, stored: &Json) -> bool {
+    match (sent, stored) {
+        _ if sent == stored => true,
+        (Json::Object(fields), Json::Object(_) | Json::Null) => {
+            fields.iter().all(|(key, value)| may_be_stored_as(value, &stored[key]))
+        }
+        (Json::Array(sent), Json::Array(stored)) => {
+            sent.len() == stored.len()
+                && sent.iter().zip(stored).all(|(one, other)| may_be_stored_as(one, other))
+        }
+        (_, Json::Null) => [json!(false), json!(0), json!(""), json!([])].contains(sent),
+        (_, Json::String(_)) => quantity(sent).is_some() && quantity(sent) == quantity(stored),
+        _ => false,
+    }
+}
+
+/// Reads a quantity such as `0.5`, `500m` or `1Gi`.
+fn quantity(value: &Json) -> Option<i64> {
+    document::thousandths(value.to_string().trim_matches('"'))
+}
+
+/// Describes a later edit. Of a long value, it shows the first line that differs.
+fn edit(written: &Json, now: &Json) -> String {
+    if let (Some(written), Some(now)) = (listing(written), listing(now))
+        && written.lines().count() > 1
+    {
+        let same = written.lines().zip(now.lines()).take_while(|(one, other)| one == other).count();
+        let [written, now] = [written, now].map(|text| shown(&json!(text.lines().nth(same))));
+        return format!("line {} has {now} instead of {written}", same + 1);
+    }
+    format!("it has {} instead of {}", shown(now), shown(written))
 }
 
 fn is_name(name: &str) -> bool {

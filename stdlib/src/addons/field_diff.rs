@@ -29,6 +29,41 @@ pub(crate) fn changes(from: &Json, to: &Json) -> String {
     parts.map(|(verb, fields)| format!("{verb} {}", first_of(fields, NAMED))).collect::<Vec<_>>().join("; ")
 }
 
+/// Returns a value as lines for a diff: a string as it is, and an object with one line for each field. Null has no lines.
+pub(crate) fn listing(value: &Json) -> Option<String> {
+    if value.is_null() {
+        return None;
+    }
+    let mut value = value.clone();
+    value.sort_all_objects();
+    let mut out = String::new();
+    list("", &value, &mut out);
+    Some(out)
+}
+
+fn list(path: &str, value: &Json, out: &mut String) {
+    if let Some(fields) = children(path, value).filter(|fields| !fields.is_empty()) {
+        for (path, field) in fields {
+            list(&path, field, out);
+        }
+        return;
+    }
+
+    let text = match value {
+        Json::String(text) => text.strip_suffix('\n').unwrap_or(text).to_string(),
+        // Only the annotation of `kubectl apply` can be left, which repeats the whole object.
+        Json::Object(_) => "{}".to_string(),
+        other => format!("{other:#}"),
+    };
+    if path.is_empty() {
+        *out += &format!("{text}\n");
+    } else if text.contains('\n') {
+        *out += &format!("{}:\n  {}\n", shown(path), text.replace('\n', "\n  "));
+    } else {
+        *out += &format!("{}: {text}\n", shown(path));
+    }
+}
+
 impl Changes {
     fn compare(&mut self, path: &str, from: &Json, to: &Json) {
         let children = children(path, from).zip(children(path, to));
