@@ -1,11 +1,15 @@
 //! Computes the difference between two texts, line by line.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use similar::{Algorithm, capture_diff_slices_deadline, group_diff_ops};
+use similar::{Algorithm, DiffOp, capture_diff_slices_deadline, group_diff_ops};
 
 /// The number of unchanged lines to show around a change.
 const AROUND: usize = 2;
+
+/// The same for a unified diff, as in `diff -u`.
+const CONTEXT: usize = 3;
 
 /// How long to search for the shortest difference. After that it is longer, but still correct.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
@@ -14,10 +18,8 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 pub fn diff(old: &str, new: &str) -> String {
     let old: Vec<&str> = old.lines().collect();
     let new: Vec<&str> = new.lines().collect();
-    let edits =
-        capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIME));
     let mut out = String::new();
-    for part in group_diff_ops(edits, AROUND) {
+    for part in hunks(&old, &new, AROUND) {
         out.push_str(&format!("@@ line {} @@\n", part[0].new_range().start + 1));
         for line in part.iter().flat_map(|edit| edit.iter_changes(&old, &new)) {
             out.push_str(format!("{}{}", line.tag(), line.value()).trim_end());
@@ -25,6 +27,51 @@ pub fn diff(old: &str, new: &str) -> String {
         }
     }
     out
+}
+
+/// A line of a unified diff.
+pub(crate) struct Line<'t> {
+    /// The real line, with its line break.
+    pub(crate) compared: &'t str,
+    /// What the diff prints for it.
+    pub(crate) shown: String,
+}
+
+/// Formats the hunks of a unified diff. The unchanged lines are shown as in `new`.
+pub(crate) fn unified(old: &[Line<'_>], new: &[Line<'_>]) -> String {
+    let from: Vec<&str> = old.iter().map(|line| line.compared).collect();
+    let to: Vec<&str> = new.iter().map(|line| line.compared).collect();
+
+    let mut out = String::new();
+    for hunk in hunks(&from, &to, CONTEXT) {
+        out +=
+            &format!("@@ -{} +{} @@\n", extent(&hunk, DiffOp::old_range), extent(&hunk, DiffOp::new_range));
+        for change in hunk.iter().flat_map(|edit| edit.iter_changes(&from, &to)) {
+            let line = match (change.old_index(), change.new_index()) {
+                (_, Some(at)) => &new[at],
+                (Some(at), None) => &old[at],
+                (None, None) => continue,
+            };
+            out += &format!("{}{}\n", change.tag(), line.shown);
+            if !line.compared.ends_with('\n') {
+                out += "\\ No newline at end of file\n";
+            }
+        }
+    }
+    out
+}
+
+/// Returns the first line and the length of one side of a hunk.
+fn extent(hunk: &[DiffOp], side: fn(&DiffOp) -> Range<usize>) -> String {
+    let ranges: Vec<Range<usize>> = hunk.iter().map(side).filter(|range| !range.is_empty()).collect();
+    let first = ranges.first().map_or(0, |range| range.start + 1);
+    let length: usize = ranges.iter().map(|range| range.len()).sum();
+    if length == 1 { first.to_string() } else { format!("{first},{length}") }
+}
+
+fn hunks(old: &[&str], new: &[&str], context: usize) -> Vec<Vec<DiffOp>> {
+    let deadline = Some(Instant::now() + SEARCH_TIME);
+    group_diff_ops(capture_diff_slices_deadline(Algorithm::Myers, old, new, deadline), context)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::applications::{Applications, NewApplications};
 use crate::download::Download;
 use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
+use crate::preview::Preview;
 use crate::session::Session;
 pub use engine::check::Check;
 use engine::inventory::{Inventory, Node};
@@ -69,6 +70,11 @@ pub trait Action: Send + Sync {
     /// Returns what the step downloads, also if its node has it already. This only reads, and does not need the mirrors,
     /// because the user fills them from this list.
     async fn downloads(&self, _cx: &Context) -> Result<Vec<Download>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Returns what a step of the kind `file` or `object` would change, for `--diff`. This only reads.
+    async fn preview(&self, _cx: &Context) -> Result<Vec<Preview>, Failure> {
         Ok(Vec::new())
     }
 }

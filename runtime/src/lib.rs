@@ -19,6 +19,7 @@ pub mod node_tests;
 mod obstacle;
 pub mod pod;
 pub mod port;
+pub mod preview;
 pub mod readonly;
 pub mod real;
 mod recording;

@@ -474,7 +474,7 @@ fn for_upgrade(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
         "path" | "no_cluster" => arg.hide(true),
-        "steps" | "markdown" | "downloads" => arg.conflicts_with_all(["plan", "key"]),
+        "steps" | "diff" | "markdown" | "downloads" => arg.conflicts_with_all(["plan", "key"]),
         _ => arg,
     }
 }

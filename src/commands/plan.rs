@@ -2,6 +2,7 @@
 
 use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
+use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::Connection;
@@ -10,8 +11,8 @@ use operations::{Exit, Result};
 use super::downloads;
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
-use crate::report::plan::nothing;
 use crate::report::plan::summary::Depth;
+use crate::report::plan::{diffs, nothing};
 use crate::report::plan_line;
 use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::style::{DIM, RESET, Style};
@@ -61,6 +62,9 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
             }
             findings.print_with_plan(&entered, if form.steps { Depth::Steps } else { Depth::Details });
         }
+        if form.diff {
+            print_diffs(cli, &planned).await;
+        }
 
         if findings.verdict.is_blocked() {
             return Ok(Exit::Blocked);
@@ -84,4 +88,16 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
     // Do not drop large values, because this takes time and the process ends anyway.
     std::mem::forget(request);
     done
+}
+
+async fn print_diffs(cli: &Cli, planned: &Planned) {
+    let console = cli.console;
+    let all = operations::plan::diffs::diffs(planned).await;
+    let show = if console.style == Style::Json { diffs::json_line } else { diffs::text };
+    for (diff, nodes) in &all {
+        console.result(&show(diff, nodes));
+    }
+    if all.is_empty() && planned.plan.has_work() {
+        console.say("no diff: kup cannot preview the changes of these steps");
+    }
 }

@@ -14,6 +14,7 @@ pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub use runtime::download::Download;
 pub use runtime::failed_read::{OrLog, if_available, retried};
 pub use runtime::port::{Command, Output};
+pub use runtime::preview::Preview;
 pub use runtime::step_warnings::warn_in_step;
 pub use serde::Deserialize;
 pub use serde_json::{Value as Json, json};

@@ -4,6 +4,7 @@ pub mod accept;
 pub(crate) mod applications;
 pub mod commands;
 pub mod default_cluster;
+pub mod diffs;
 pub mod drain_problems;
 pub mod estimate;
 pub mod example_clusters;

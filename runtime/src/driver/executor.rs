@@ -20,6 +20,7 @@ use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Source
 use crate::applications::Applications;
 use crate::download::Download;
 use crate::node_tests::{Moment, NodeTests};
+use crate::preview::Preview;
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
 use engine::event::{Event, HookEnd};
@@ -56,6 +57,10 @@ impl Job {
 
     pub(super) async fn downloads(&self) -> Result<Vec<Download>, Failure> {
         guarded(self.action.downloads(&self.cx)).await
+    }
+
+    pub(super) async fn preview(&self) -> Result<Vec<Preview>, Failure> {
+        guarded(self.action.preview(&self.cx)).await
     }
 }
 

@@ -20,6 +20,7 @@ mod downloads;
 mod executor;
 mod hook;
 mod node_tests;
+mod previews;
 mod probe;
 mod question;
 mod rebuild;
@@ -52,6 +53,7 @@ use engine::scheduler::{Input, Operation, Scheduler};
 
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
+pub use self::previews::previews;
 pub use self::probe::{expect_work, look_again, probe};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;

@@ -10,6 +10,9 @@ pub(crate) struct PlanForm {
     /// Only shows the plan, with each step and command.
     #[arg(long, conflicts_with = "markdown")]
     pub(crate) steps: bool,
+    /// Only shows the plan, with a diff of each file and object that it changes.
+    #[arg(long, conflicts_with_all = ["markdown", "downloads"])]
+    pub(crate) diff: bool,
     /// Only shows the plan, as a change request in Markdown.
     #[arg(long, conflicts_with = "json")]
     pub(crate) markdown: bool,
@@ -36,7 +39,7 @@ pub(crate) struct PlanForm {
 impl PlanForm {
     /// Returns whether an option asks for the plan in some form, and so for no run.
     pub(crate) fn is_set(&self) -> bool {
-        self.steps || self.markdown || self.downloads
+        self.steps || self.diff || self.markdown || self.downloads
     }
 
     /// Returns the people of the change request.
@@ -47,8 +50,9 @@ impl PlanForm {
 
     /// Returns the options, each after a space.
     pub(crate) fn words(&self) -> String {
-        let PlanForm { steps, markdown, downloads, ticket, owner, approver, on_call, reason } = self;
-        let flags = [(steps, " --steps"), (markdown, " --markdown"), (downloads, " --downloads")];
+        let PlanForm { steps, diff, markdown, downloads, ticket, owner, approver, on_call, reason } = self;
+        let flags =
+            [(steps, " --steps"), (diff, " --diff"), (markdown, " --markdown"), (downloads, " --downloads")];
         let mut words: String =
             flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
         let texts = [

@@ -3,6 +3,7 @@
 mod change_request;
 mod checks;
 pub(crate) mod commands;
+pub(crate) mod diffs;
 pub(crate) mod impact;
 mod markdown;
 mod node_kinds;

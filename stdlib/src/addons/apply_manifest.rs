@@ -11,7 +11,7 @@
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
 use serde_json::Map;
 
-use crate::addons::field_diff::changes;
+use crate::addons::field_diff::{changes, listing};
 use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
 use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
 use crate::api::LAST_APPLIED;
@@ -79,6 +79,31 @@ impl Action for ApplyManifest {
         let [made, changed, secrets] = [made, changed, secrets].map(Value::List);
         let before = record([("made", made), ("changed", changed), ("secrets", secrets)]);
         Ok(needs_with("", first_of(&titles, 3), before))
+    }
+
+    async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
+        let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
+        let mut previews = Vec::new();
+        for mut object in of_file(cx).await? {
+            let client = lookup.api_of(&mut object.name).await?;
+            let mut preview = Preview { subject: object.name.title(), ..Preview::default() };
+            if let Some(client) = client
+                && let Some(live) = read(&client, &object.name).await?
+            {
+                let would = Applier::new(cx, client, &object).preview(&live).await?;
+                let live = plain(&live);
+                if object.name.kind == "Secret" {
+                    preview.note = Some(changes(&live, &would)).filter(|fields| !fields.is_empty());
+                } else {
+                    preview.old = listing(&live);
+                    preview.new = listing(&would);
+                }
+            } else {
+                preview.note = Some("new".to_string());
+            }
+            previews.push(preview);
+        }
+        Ok(previews)
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {

@@ -58,6 +58,22 @@ impl Action for Ensure {
         Ok(Progress::Done(Value::None))
     }
 
+    async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
+        let path = self.path(cx)?;
+        let target = Target::of(cx, *self).await?;
+        let object = target.read().await?.ok_or_else(|| target.missing())?;
+        let now = at(&object, &path);
+        let wanted = self.wanted(cx, &target, now);
+        if target.has(&object, &path, &wanted).await? {
+            return Ok(Vec::new());
+        }
+
+        // Without the name of the step's own node, equal nodes share one diff.
+        let title = if args::optional_text(cx, "of").is_some() { target.name.title() } else { "Node".into() };
+        let subject = self.subject(cx, &title)?;
+        Ok(vec![Preview { subject, old: listing(now), new: listing(&wanted), ..Preview::default() }])
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let old: Json = serde_json::from_str(read_text(Some(before)))
             .map_err(|error| Failure::last(format!("the journal has no old value: {error}")))?;
