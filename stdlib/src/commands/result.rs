@@ -5,16 +5,28 @@ use crate::verb::*;
 /// The largest result. Each one is stored in the journal, which can be a Secret.
 const LARGEST: usize = 256 * 1024;
 
+/// Returns whether a line on stderr comes from the command, and not from a warning of sudo or the login shell.
+fn is_from_command(line: &str) -> bool {
+    let is_noise = line.starts_with("sudo: unable to resolve host") || line.contains("warning: setlocale");
+    !is_noise && !line.trim().is_empty()
+}
+
 /// Returns the result of a command that has succeeded. If no step uses it, this is only the end of the output, for display.
 pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     let printed = output.stdout.clone();
-    let masked = cx.secrets.mask_output(output).stdout;
+    let Output { stdout: masked, stderr, .. } = cx.secrets.mask_output(output);
     if !cx.gives {
         let tail = failure::tail(&masked);
         let lines: Vec<&str> = tail.lines().collect();
         return Ok(lines[lines.len().saturating_sub(3)..].join("\n"));
     }
 
+    // A pipe has the exit code of its last command, so an earlier one can fail unnoticed.
+    if masked.trim().is_empty() && stderr.lines().any(is_from_command) {
+        let text = "its result is empty, and it wrote to stderr";
+        let hint = "fix the error; if an empty result is valid, add `2>/dev/null` to the command";
+        return Err(Failure::last(text).with_output(failure::tail(&stderr)).with_hint(hint));
+    }
     if masked.len() > LARGEST {
         let text = format!("its output has {} bytes, but a result can have only {LARGEST}", masked.len());
         return Err(Failure::last(text).with_hint("let the command write to a file, or print less"));
@@ -52,6 +64,20 @@ mod tests {
         assert_eq!(result(file, true).as_deref(), Ok(file));
         let longest = "a\n".repeat(LARGEST / 2);
         assert_eq!(result(&longest, true), Ok(longest));
+    }
+
+    #[tokio::test]
+    async fn an_empty_result_with_an_error_fails_only_if_a_step_uses_it() {
+        for (stdout, stderr, gives, fails) in [
+            ("\n", "failed to load TOML\n", true, true),
+            ("", "Created symlink\n", false, false),
+            ("a", "deprecated\n", true, false),
+            ("", "sudo: unable to resolve host w1\n", true, false),
+        ] {
+            let cx = Context { gives, ..Fixture::default().step(&[]) };
+            let output = Output { code: 0, stdout: stdout.into(), stderr: stderr.into() };
+            assert_eq!(of(&cx, output).is_err(), fails, "{stderr}");
+        }
     }
 
     #[tokio::test]
