@@ -19,6 +19,7 @@ scripts! {
     DNS: bash, "kup-dns", "validate/dns.sh";
     ETCD_LOG: sh, "kup-etcd-log", "kubeadm/etcd_log.sh";
     FRESH_INDEX: sh, "kup-fresh-index", "packages/fresh_index.sh";
+    FILE_STATES: sh, "kup-file-states", "commands/file_states.sh";
     KEEP: sh, "kup-keep", "packages/keep.sh";
     KUBELET: sh, "kup-kubelet", "inventory/kubelet.sh";
     LIST: sh, "kup-list", "leftovers/list.sh";

@@ -16,6 +16,7 @@ mod fields;
 mod fleet;
 mod helm;
 mod inventories;
+mod kept_files;
 mod kubeconfigs;
 mod lint;
 mod lock;

@@ -306,6 +306,12 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
         let is_undo = scheduler.awaits_decision_on_undo(id);
         if failed.proposes(&Remedy::RETRY) && (is_undo || can_start(id)) {
             let retry = Remedy::Retry { step: saved.plan().step(id).key.clone() };
+            if is_undo && failed.failure.hint.remedies().first() == Some(&Remedy::SKIP) {
+                return vec![
+                    skip(saved, id, "edited later", "keep the later edit, and skip this undo"),
+                    Proposal::new(retry, "undo it despite the later edit"),
+                ];
+            }
             return vec![
                 Proposal::new(retry, "try the step again"),
                 skip(saved, id, "done by hand", "if its work is done"),

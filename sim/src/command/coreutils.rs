@@ -8,6 +8,7 @@ use runtime::port::Output;
 use sha2::{Digest, Sha512};
 
 use super::file_changes::{self, MISSING};
+use super::file_states;
 use crate::cli::{Args, exit, failure, for_each, hex, lines, matches_pattern, sha256, success, unsupported};
 use crate::world::Files;
 use crate::world::files::{lossy, name_of};
@@ -50,6 +51,7 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
         ["grep", "-q", pattern] => Output { stdout: String::new(), ..grep(stdin, pattern)? },
         ["df", args @ ..] => df(args, 80_000_000_000),
         ["find", folders @ .., "-name", pattern] => find(files, folders, pattern),
+        ["sh", "-c", _, "kup-file-states", _, paths @ ..] => file_states::run(files, paths),
         _ => return file_changes::run(files, argv, stdin),
     })
 }

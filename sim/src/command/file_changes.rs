@@ -162,6 +162,9 @@ fn copy(files: &mut Files, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> 
                 return Err(format!("-r not specified; omitting directory '{source}'"));
             }
             files.make_folder(&to);
+            for path in files.folders_under(source).map(str::to_string).collect::<Vec<_>>() {
+                files.make_folder(&format!("{to}{}", &path[source.len()..]));
+            }
             for path in files.under(source).map(str::to_string).collect::<Vec<_>>() {
                 if let Some(file) = files.get(&path).cloned() {
                     put(files, &format!("{to}{}", &path[source.len()..]), file, keeps);

@@ -14,6 +14,7 @@ mod downloaded;
 mod dpkg;
 mod etcd;
 mod file_changes;
+mod file_states;
 pub(crate) mod helm;
 mod installation;
 mod journalctl;

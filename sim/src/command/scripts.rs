@@ -1,5 +1,5 @@
 //! kup's own scripts, which run as `sh -c CODE NAME ARGUMENTS...`. The simulator knows each one by its name, and
-//! `tests/tools/scripts/` runs their code in real shells. `kup-ask` answers at once, so it is in `run_instant`.
+//! `tests/tools/scripts/` runs their code in real shells. `run_instant` answers `kup-ask` and `kup-file-states`.
 
 use runtime::port::{Command, Output};
 

@@ -1,11 +1,13 @@
-//! A file of the user on a host, and the copy that kup keeps of it. The copy stays in the same folder, because a journal must not
-//! contain it.
+//! A file of the user on a host.
 
 use crate::host::hash;
 use crate::verb::*;
 
-/// The format for `stat`: the mode, the user and the group by their numbers, then by their names, and the type.
-const FORMAT: &str = "%a|%u|%g|%U|%G|%F";
+/// The format for `stat`: the mode, the user and the group by their numbers, then by their names, the size and the type.
+const FORMAT: &str = "%a|%u|%g|%U|%G|%s|%F";
+
+/// The maximum size of a written file in bytes. kup holds it in memory for each node.
+const MAX_SIZE: usize = 64 << 20;
 
 /// A file on its host.
 pub(super) struct File<'c> {
@@ -16,20 +18,18 @@ pub(super) struct File<'c> {
 impl<'c> File<'c> {
     pub(super) fn at(cx: &Context, path: &'c str) -> Result<File<'c>> {
         if !path.starts_with('/') || path.ends_with('/') {
-            return Err(Failure::last(format!("`{path}` is not the full path of a file"))
-                .with_hint("write for example \"/etc/app.conf\"")
-                .for_certain());
+            return Err(not_a_full_path(path));
         }
         Ok(File { host: Host::of(cx)?, path })
     }
 
-    pub(super) fn reading<const N: usize>(&self, argv: [&str; N]) -> Command {
+    fn reading<const N: usize>(&self, argv: [&str; N]) -> Command {
         Command { root: !self.host.is_local(), ..Command::read(argv) }
     }
 
-    pub(super) async fn change<const N: usize>(&self, argv: [&str; N]) -> Result<()> {
-        let command = Command { root: !self.host.is_local(), ..Command::change(argv) };
-        self.host.ask(command).await.map(drop)
+    /// Returns the content, or `None` if the file does not exist.
+    pub(super) async fn read(&self) -> Result<Option<Vec<u8>>> {
+        self.host.shell.read(self.path).await.map_err(|error| failure::shell(&error))
     }
 
     /// Returns the attributes of the file, or `None` if it does not exist.
@@ -41,15 +41,16 @@ impl<'c> File<'c> {
         let line = failure::expect("stat", output)?.stdout;
         let unreadable = || Failure::last(format!("`stat` printed `{}`", failure::tail(&line)));
         let fields: Vec<&str> = line.trim_end().split('|').collect();
-        let [mode, uid, gid, user, group, kind] = fields[..] else { return Err(unreadable()) };
+        let [mode, uid, gid, user, group, size, kind] = fields[..] else { return Err(unreadable()) };
         let mode = u32::from_str_radix(mode, 8).map_err(|_| unreadable())?;
+        let size = size.parse().map_err(|_| unreadable())?;
         if !kind.starts_with("regular") {
             let text = format!("{} on {} is a {kind}", self.path, self.host.name);
             return Err(Failure::last(text).with_hint("write the path of the file itself").for_certain());
         }
         let user = [uid, user].map(str::to_string);
         let group = [gid, group].map(str::to_string);
-        Ok(Some(Attributes { mode, user, group }))
+        Ok(Some(Attributes { mode, size, user, group }))
     }
 
     pub(super) async fn hash(&self) -> Result<String> {
@@ -57,7 +58,7 @@ impl<'c> File<'c> {
         Ok(hash::in_line(&output).to_string())
     }
 
-    pub(super) fn folder(&self) -> &str {
+    fn folder(&self) -> &str {
         match self.path.rsplit_once('/') {
             Some(("", _)) | None => "/",
             Some((folder, _)) => folder,
@@ -80,35 +81,61 @@ impl<'c> File<'c> {
         Ok(self.host.run(self.reading(["test", flag, path])).await?.ok())
     }
 
-    /// Returns the path of another version of the file, in the same folder. Programs that read all files of a folder, such
-    /// as the kubelet and cron, ignore names with a dot at the beginning.
-    pub(super) fn part(&self, version: &str) -> String {
-        let name = self.path.rsplit('/').next().unwrap_or_default();
-        format!("{}/.{name}.kup-{version}", self.folder().trim_end_matches('/'))
-    }
-
-    /// Keeps a copy of the old file as this version. It gets its name at the end, so no copy with this name is incomplete.
-    pub(super) async fn keep(&self, version: &str) -> Result<()> {
-        let kept = self.part(version);
-        let part = self.part("new");
-        if self.is("-e", &kept).await? {
-            // An earlier attempt may have replaced the file.
-            return Ok(());
-        }
-        self.change(["cp", "-a", self.path, &part]).await?;
-        self.change(["mv", "-f", "-T", &part, &kept]).await
-    }
-
     /// Replaces the file by another one in the same folder.
     pub(super) async fn put(&self, part: &str) -> Result<()> {
-        self.change(["mv", "-f", "-T", part, self.path]).await?;
+        change(&self.host, &["mv", "-f", "-T", part, self.path]).await?;
         self.host.relabel(&[self.path]).await
     }
+}
+
+pub(super) fn not_a_full_path(path: &str) -> Failure {
+    Failure::last(format!("`{path}` is not the full path of a file"))
+        .with_hint("write for example \"/etc/app.conf\"")
+        .for_certain()
+}
+
+/// Fails if a file is too large to write.
+pub(super) fn expect_size(path: &str, size: usize) -> Result<()> {
+    if size <= MAX_SIZE {
+        return Ok(());
+    }
+    let text = format!("{path} is larger than {} MiB, the limit for a file that kup writes", MAX_SIZE >> 20);
+    let hint = "download or edit it on the node with `run command`, and list it in `keeps`";
+    Err(Failure::last(text).with_hint(hint).for_certain())
+}
+
+/// Runs a command that changes files. On a node it runs as root.
+pub(super) async fn change(host: &Host, argv: &[&str]) -> Result<()> {
+    let command = Command { root: !host.is_local(), ..Command::change(argv.to_vec()) };
+    host.ask(command).await.map(drop)
+}
+
+/// Removes a directory, unless something else has put a file into it.
+pub(super) async fn remove_if_empty(host: &Host, folder: &str) -> Result<()> {
+    host.run(Command { root: !host.is_local(), ..Command::change(["rmdir", folder]) }).await.map(drop)
+}
+
+/// Returns the path of another version of a file, in the same directory. Programs that read all files of a directory, such as the
+/// kubelet and cron, ignore names with a leading dot.
+pub(super) fn beside(path: &str, version: &str) -> String {
+    let (folder, name) = path.rsplit_once('/').unwrap_or_default();
+    format!("{folder}/.{name}.kup-{version}")
+}
+
+/// Returns whether a path is such a version, or is inside one.
+pub(super) fn is_copy(path: &str) -> bool {
+    path.split('/').any(|name| name.starts_with('.') && name.contains(".kup-"))
+}
+
+/// Returns the version under which this step keeps the old file.
+pub(super) fn backup_id(cx: &Context) -> String {
+    format!("{}-{}", cx.run_id, background::step_hash(cx))
 }
 
 /// The attributes of a file. The user and the group have a number and a name.
 pub(super) struct Attributes {
     pub(super) mode: u32,
+    pub(super) size: usize,
     user: [String; 2],
     group: [String; 2],
 }

@@ -1,41 +1,65 @@
 //! The files that a command `keeps`, and `restore kept files`, which is its undo.
-//!
-//! A list on the host names the files that did not exist. kup writes it after the copies and before the command, and removes it
-//! after the restore. So a further attempt never keeps what an earlier one has changed.
 
-use crate::commands::file::File;
-use crate::host::{FOLDER, hash};
+use crate::commands::backup::Backup;
+use crate::commands::file_states::{self, GLOB};
+use crate::commands::{file, host_notes};
+use crate::host::hash;
 use crate::verb::*;
 
+/// The most files that one command can keep. `keeps` is for configuration, and a copy of a data directory could fill the disk.
+const MAX_FILES: usize = 1000;
+
+/// Returns whether a command keeps any file.
+pub(super) fn has_any(cx: &Context) -> bool {
+    !read_texts(cx.args.get("keeps")).is_empty()
+}
+
 /// Fails if kup cannot keep one of the files of a command.
-pub(super) async fn check(cx: &Context) -> Result<()> {
-    for path in paths(cx, "keeps")? {
-        File::at(cx, &path)?.attributes().await?;
+pub(super) async fn check(cx: &Context, host: &Host) -> Result<()> {
+    let paths = paths(cx)?;
+    let states = file_states::read_at_most(host, &paths, MAX_FILES).await?;
+    for path in &paths {
+        // A command would change the target of a symlink, which its copy does not contain.
+        if states.get(path).is_some_and(|state| state.kind != "file" && !state.is_directory()) {
+            let text = format!("{path} on {} is a symlink or a special file", host.name);
+            let hint = "keep the file that it points to, or the directory that contains it";
+            return Err(Failure::last(text).with_hint(hint).for_certain());
+        }
     }
     Ok(())
 }
 
-/// Keeps the files of a command that is about to start.
+/// Returns whether the files still have the changes of a failed attempt.
+pub(super) async fn is_half_done(cx: &Context, host: &Host) -> Result<bool> {
+    if !has_any(cx) || cx.is_plan() {
+        return Ok(false);
+    }
+    match Backup::read(host, &id_of_command(cx)).await? {
+        Some(backup) => backup.is_half_done(host).await,
+        None => Ok(false),
+    }
+}
+
+/// Keeps the files of a command that is about to start. A retry first restores them, so no attempt may still be running.
 pub(super) async fn keep(cx: &Context, host: &Host) -> Result<()> {
-    let paths = paths(cx, "keeps")?;
-    if paths.is_empty() || host.read(&list(cx, host)).await?.is_some() {
+    if !has_any(cx) {
         return Ok(());
     }
-
-    let mut missing = String::new();
-    for path in &paths {
-        let file = File::at(cx, path)?;
-        if file.attributes().await?.is_some() {
-            file.keep(&version(cx)).await?;
-        } else {
-            missing += &format!("{path}\n");
-        }
+    if let Some(earlier) = find(cx, host, id_of_command(cx), "keeps").await? {
+        earlier.restore(cx, host).await?;
     }
+    Backup::create(cx, host, id_of_command(cx), paths(cx)?).await?.save(host).await
+}
 
-    if !host.is_local() {
-        host.make_folder(FOLDER).await?;
+/// Records how a command has left its files.
+pub(super) async fn finish(cx: &Context, host: &Host, has_failed: bool) -> Result<()> {
+    if !has_any(cx) {
+        return Ok(());
     }
-    host.write(&list(cx, host), &missing, 0o600).await
+    match Backup::read(host, &id_of_command(cx)).await? {
+        Some(backup) if backup.after.is_none() => backup.finish(host, has_failed).await,
+        Some(_) | None => Ok(()),
+    }
 }
 
 pub(super) struct RestoreKeptFiles;
@@ -43,58 +67,62 @@ pub(super) struct RestoreKeptFiles;
 #[async_trait]
 impl Action for RestoreKeptFiles {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let host = Host::of(cx)?;
-        let is_kept = host.read(&list(cx, &host)).await?.is_some();
-        Ok(if is_kept {
-            needs("", "")
-        } else {
-            done("the command has not started, or its files are restored")
+        Ok(match find(cx, &Host::of(cx)?, id_of_step(cx), "paths").await? {
+            Some(_) => needs("", ""),
+            None => done("the command has not started, or its files are restored"),
         })
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let missing = host.read(&list(cx, &host)).await?.unwrap_or_default();
-        let paths = paths(cx, "paths")?;
-
-        // The copies stay until the end, so that a missing one always means a loss.
-        for path in &paths {
-            let file = File::at(cx, path)?;
-            let kept = file.part(&version(cx));
-            if missing.lines().any(|line| line == path) {
-                file.change(["rm", "-f", path]).await?;
-            } else if file.is("-e", &kept).await? {
-                let part = file.part("new");
-                file.change(["cp", "-a", &kept, &part]).await?;
-                file.put(&part).await?;
-            } else {
-                let hint = format!("this was {path} before the run: restore it yourself");
-                return Err(Failure::last(format!("{} no longer has {kept}", host.name)).with_hint(hint));
-            }
+        if let Some(backup) = find(cx, &host, id_of_step(cx), "paths").await? {
+            backup.restore(cx, &host).await?;
         }
-
-        let mut remove = vec!["rm".to_string(), "-f".to_string(), list(cx, &host)];
-        for path in &paths {
-            remove.push(File::at(cx, path)?.part(&version(cx)));
-        }
-        host.ask(Command { root: !host.is_local(), ..Command::change(remove) }).await?;
         Ok(Progress::Done(Value::None))
     }
 }
 
-/// Returns the paths in an argument. A run of an older version of kup has no such argument.
-fn paths(cx: &Context, name: &str) -> Result<Vec<String>> {
-    if cx.args.contains_key(name) { args::words(cx, name) } else { Ok(Vec::new()) }
+/// Finds the backup of a command, whose paths are in an argument.
+async fn find(cx: &Context, host: &Host, id: String, argument: &str) -> Result<Option<Backup>> {
+    if let Some(backup) = Backup::read(host, &id).await? {
+        return Ok(Some(backup));
+    }
+
+    // kup 0.6.0 listed only the files that did not exist, and expanded no pattern.
+    let Some(list) = host.read(&host_notes::path(host, &format!("{id}.kept"))).await? else {
+        return Ok(None);
+    };
+    let created: Vec<&str> = list.lines().collect();
+    Backup::from_copies(host, id, read_texts(cx.args.get(argument)), &created).await.map(Some)
 }
 
-/// Returns a name that a command and its undo share, in each round.
-fn version(cx: &Context) -> String {
+/// Returns the paths and patterns in `keeps`.
+fn paths(cx: &Context) -> Result<Vec<String>> {
+    let mut paths = Vec::new();
+    for written in read_texts(cx.args.get("keeps")) {
+        let parts: Vec<&str> = written.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+        if !written.starts_with('/') || matches!(parts.last(), None | Some(&"..")) {
+            return Err(file::not_a_full_path(&written));
+        }
+        if [",/", " /", "\n", "{", "**", "$", "`"].iter().any(|syntax| written.contains(*syntax)) {
+            let text = format!("`keeps` cannot expand `{written}`");
+            let hint = "write one string for each path, with only `*`, `?` and `[...]` as patterns: `keeps=\"/etc/a\", \"/etc/b.d/*.conf\"`";
+            return Err(Failure::last(text).with_hint(hint).for_certain());
+        }
+
+        let prefix = if written.contains(['*', '?', '[']) { GLOB } else { "" };
+        paths.push(format!("{prefix}/{}", parts.join("/")));
+    }
+    Ok(paths)
+}
+
+/// Returns the name that a step and its undo share, in each round.
+fn id_of_step(cx: &Context) -> String {
     let step = cx.key.split("/undo/").next().and_then(|key| key.split("/again/").next()).unwrap_or_default();
     format!("{}-{}", cx.run_id, &hash::of(step)[..10])
 }
 
-fn list(cx: &Context, host: &Host) -> String {
-    let name = format!("{}.kept", version(cx));
-    // On the local machine, kup may run without root.
-    if host.is_local() { format!("/var/tmp/kup-{name}") } else { format!("{FOLDER}/{name}") }
+/// A command in an `undo` block must not use the backup of the step that it undoes.
+fn id_of_command(cx: &Context) -> String {
+    if cx.key.contains("/undo/") { file::backup_id(cx) } else { id_of_step(cx) }
 }

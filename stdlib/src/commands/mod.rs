@@ -5,9 +5,14 @@ use crate::checks::check;
 use crate::packages::ensure::EnsurePackages;
 use crate::verb::*;
 
+mod backup;
 mod file;
+mod file_states;
+mod host_notes;
 mod kept_files;
+mod own_edits;
 mod read_command;
+mod replace_file;
 mod require;
 mod result;
 mod run_command;

@@ -6,8 +6,10 @@
 
 use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
-use crate::commands::{kept_files, reading_line, result};
+use crate::commands::own_edits::OwnEdits;
+use crate::commands::{host_notes, kept_files, reading_line, result};
 use crate::host::FOLDER;
+use crate::host::background::Unit;
 use crate::verb::*;
 
 const WHAT: &str = "the command";
@@ -21,11 +23,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
             let hint = "leave `unless` out, or write a command that succeeds if the work is done";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
-        if host.run(reading_line(&host, unless)).await?.ok() {
+        // The changes of a failed attempt can satisfy `unless`.
+        if host.run(reading_line(&host, unless)).await?.ok() && !kept_files::is_half_done(cx, &host).await? {
             return Ok(done("`unless` says that it is done"));
         }
     }
-    kept_files::check(cx).await?;
+    kept_files::check(cx, &host).await?;
     Ok(needs("", ""))
 }
 
@@ -40,29 +43,54 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
         }
         command.stdin = content.into_bytes();
     }
-    kept_files::keep(cx, host).await?;
-
-    let probed = args::optional_text(cx, "unless").is_some();
     if detached {
-        // This may fail, so it comes before the marker is written.
-        let command = host.with_proxies(command).await?;
-        if !probed && let Some(progress) = begun_before(cx, host).await? {
-            return Ok(progress);
-        }
-        return background::start(cx, host, &command, WHAT).await;
+        return start_detached(cx, host, command).await;
     }
-    if probed {
-        return ended(cx, host, host.run(command).await?).await;
+
+    // A command with `keeps` undoes its own edits.
+    let own = if kept_files::has_any(cx) { OwnEdits::default() } else { OwnEdits::read(cx, host).await? };
+    let old = own.states(host).await.or_log();
+    let output = match run(cx, host, command).await? {
+        OnceOutput::Ran(output) => output,
+        OnceOutput::StartedBefore(text) => return earlier_result(cx, host, Marker::of(&text)),
+    };
+    if let Some(old) = old {
+        own.record(cx, host, old).await.or_log();
     }
+    ended(cx, host, output).await
+}
+
+/// Runs a command to its end, unless its marker forbids this.
+async fn run(cx: &Context, host: &Host, command: Command) -> Result<OnceOutput> {
+    if args::optional_text(cx, "unless").is_some() {
+        kept_files::keep(cx, host).await?;
+        return host.run(command).await.map(OnceOutput::Ran);
+    }
+
     if cx.again && Marker::read(cx, host).await?.is_unclear(cx) {
         Marker::None.write(cx, host).await?;
     }
+    if kept_files::has_any(cx) && Marker::read(cx, host).await? == Marker::None {
+        kept_files::keep(cx, host).await?;
+    }
     match host.shell.once(&command, &Marker::path(cx, host)).await {
-        Ok(OnceOutput::Ran(output)) => ended(cx, host, output).await,
-        Ok(OnceOutput::StartedBefore(text)) => earlier_result(cx, host, Marker::of(&text)),
+        Ok(output) => Ok(output),
         Err(ShellError::Lost { .. }) => Err(half_done(host)),
         Err(error) => Err(failure::shell(&error)),
     }
+}
+
+async fn start_detached(cx: &Context, host: &Host, command: Command) -> Result<Progress> {
+    // This may fail, so it comes before the marker is written.
+    let command = host.with_proxies(command).await?;
+    if args::optional_text(cx, "unless").is_none() {
+        if let Some(progress) = begun_before(cx, host).await? {
+            return Ok(progress);
+        }
+    } else if kept_files::has_any(cx) && background::find(cx, host).await?.is_none() {
+        kept_files::keep(cx, host).await?;
+    }
+    background::start(cx, host, &command, WHAT).await
 }
 
 /// Returns the progress of a long command that was started before, and does not have to start again. Otherwise writes the
@@ -76,6 +104,7 @@ async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>> {
         return Ok(Some(background::started(cx, &handle, host, WHAT)));
     }
     if marker == Marker::None || (cx.again && marker.is_unclear(cx)) {
+        kept_files::keep(cx, host).await?;
         Marker::Started.write(cx, host).await?;
         return Ok(None);
     }
@@ -96,10 +125,18 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress>
 
 /// Polls a long command.
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
-    background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, output).await).await
+    let host = Host::of(cx)?;
+    match background::poll(cx, &host, handle, WHAT).await? {
+        Unit::Ended(output) => ended(cx, &host, output).await,
+        unit @ (Unit::Runs(_) | Unit::Away) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
+    }
 }
 
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
+    // Without this note, the undo saves a copy of each file that it replaces.
+    let has_failed = !output.ok();
+    retried(&cx.ports, || kept_files::finish(cx, host, has_failed)).await.or_log();
+
     let detached = cx.long && !host.is_local();
     let marked = args::optional_text(cx, "unless").is_none();
     if output.ok() {
@@ -135,9 +172,7 @@ enum Marker {
 
 impl Marker {
     fn path(cx: &Context, host: &Host) -> String {
-        let name = background::step_file(cx, "once");
-        // On the local machine, kup may run without root.
-        if host.is_local() { format!("/var/tmp/kup-{name}") } else { format!("{FOLDER}/{name}") }
+        host_notes::path(host, &background::step_file(cx, "once"))
     }
 
     /// Returns whether only a user can decide if the command must run again.

@@ -2,7 +2,7 @@
 //! it.
 
 use crate::commands::file::{Attributes, File};
-use crate::commands::template;
+use crate::commands::{replace_file, template};
 use crate::host::hash;
 use crate::verb::*;
 
@@ -41,58 +41,15 @@ impl Action for WriteFile {
         let file = File::at(cx, args::text(cx, "path")?)?;
         let content = content(cx).await?;
         let old = file.attributes().await?;
-        let mode = format!("{:o}", mode(cx, old.as_ref())?);
-        let same = format!("--reference={}", file.path);
-        let owner = args::optional_text(cx, "owner").or(old.is_some().then_some(same.as_str()));
-        if old.is_some() {
-            file.keep(&old_version(cx)).await?;
-        } else {
-            for folder in file.missing_folders().await? {
-                file.change(["mkdir", "-p", "-m", "0755", &folder]).await?;
-            }
-        }
-        let part = file.part("new");
-        let written = file.host.shell.write(&part, &content, 0o600).await;
-        written.map_err(|error| failure::shell(&error))?;
-        if let Some(owner) = owner {
-            file.change(["chown", owner, &part]).await?;
-        }
-        // `chown` can clear bits of the mode, so this comes later.
-        file.change(["chmod", &mode, &part]).await?;
-        file.put(&part).await?;
+        replace_file::replace(cx, &file, old.is_some(), &content, mode(cx, old.as_ref())?).await?;
         // Events show the result, so there is one only if a later step uses it.
         let changed = record([("changed", Value::Bool(true))]);
         Ok(Progress::Done(if cx.gives { changed } else { Value::Text(String::new()) }))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
-        if before.get("new") == Some(&Value::Bool(true)) {
-            file.change(["rm", "-f", file.path, &file.part("new")]).await?;
-            for folder in read_texts(before.get("folders")).iter().rev() {
-                // A folder stays if something else has put a file into it.
-                file.host
-                    .run(Command { root: !file.host.is_local(), ..Command::change(["rmdir", folder]) })
-                    .await?;
-            }
-            return Ok(());
-        }
-        let kept = file.part(&old_version(cx));
-        if file.is("-e", &kept).await? {
-            return file.put(&kept).await;
-        }
-        // There is no old file to restore if the step failed early, or if an earlier undo has already restored it.
-        match self.check(cx).await? {
-            Check::Needs { .. } => Ok(()),
-            Check::Done(_) => Err(Failure::last(format!("{} no longer has {kept}", file.host.name))
-                .with_hint(format!("this was {} before the run: restore it yourself", file.path))),
-        }
+        replace_file::undo(self, cx, before).await
     }
-}
-
-/// Returns the name under which this step keeps the old file.
-fn old_version(cx: &Context) -> String {
-    format!("{}-{}", cx.run_id, background::step_hash(cx))
 }
 
 fn is_secret(cx: &Context) -> bool {

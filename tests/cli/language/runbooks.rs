@@ -168,6 +168,7 @@ fn wrong_names_are_reported_by_the_plan() {
         (r#"ensure field "data.a" "b" of="Secret/a""#, "the value of a Secret"),
         (r#"ensure label "a" "b" of="web""#, "names no object"),
         (r#"run command "true" keeps="etc/a""#, "is not the full path"),
+        (r#"run command "true" keeps="/etc/a,/etc/b""#, "one string for each path"),
     ] {
         with_lane(step).run("plan p.kup --sim c.toml").exits(4).says(message);
     }

@@ -264,3 +264,18 @@ fn the_copy_of_a_sqlite_in_use_has_only_whole_transactions() {
         assert!(writer.wait().unwrap().success());
     }
 }
+
+#[test]
+fn the_file_states_expand_only_patterns_and_follow_no_symlink() {
+    let code = script("stdlib/src/commands/file_states.sh");
+    for sh in shells() {
+        sh.put("a b/.c", "abc");
+        std::os::unix::fs::symlink("..", sh.path("a b/up")).unwrap();
+
+        let states = sh.ask(&code, &["0", "glob:./a *", "./*", "./missing"]);
+        let kinds: Vec<&str> = states.lines().filter_map(|line| line.split(' ').next()).collect();
+        assert_eq!(kinds, ["directory", "symlink", "file"]);
+        assert!(states.ends_with("f20015ad ./a b/.c\n"));
+        assert_eq!(sh.run(&code, &["2", "./a b"]).code, 3);
+    }
+}

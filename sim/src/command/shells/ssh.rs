@@ -124,7 +124,11 @@ impl Shell for SshShell {
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        let process = self.connect().await?;
+        let process = match Process::begin(&self.shared, &self.node) {
+            // Released versions did not read this note before each command, so it takes no time either.
+            Some(process) if path.ends_with(".edits") => process,
+            Some(_) | None => self.connect().await?,
+        };
         Ok(process.on(|n| n.files.read(&windows::unix_path(n, path)).map(<[u8]>::to_vec)))
     }
 

@@ -1,0 +1,290 @@
+//! The backup of the files that one step changes, and their restore, which never destroys a later edit.
+//!
+//! The copies stay beside the originals, because a journal must not contain them. A note on the host has the state of each file
+//! before and after the step. kup writes it after the copies and before the change, and removes it after the restore.
+
+use engine::text::shell_word;
+use serde::Serialize;
+
+use crate::commands::file::{self, File, beside};
+use crate::commands::file_states::{self, GLOB, State, States, differences};
+use crate::commands::host_notes;
+use crate::commands::own_edits::OwnEdits;
+use crate::host::FOLDER;
+use crate::verb::*;
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Backup {
+    /// The run and the step, as the names of the copies contain them.
+    id: String,
+    /// The files, directories and patterns.
+    paths: Vec<String>,
+    before: States,
+    /// `None` if kup has not seen the step end.
+    pub(super) after: Option<States>,
+    has_failed: bool,
+}
+
+impl Backup {
+    /// Copies the files of a step that is about to start.
+    pub(super) async fn create(cx: &Context, host: &Host, id: String, paths: Vec<String>) -> Result<Backup> {
+        let before = file_states::read(host, &paths).await?;
+        let backup = Backup { id, paths, before, after: None, has_failed: false };
+
+        // A copy gets its name at the end, so none with this name is incomplete.
+        for root in backup.roots() {
+            let part = backup.part_of(root);
+            let copy = backup.copy_of(root);
+            if backup.before[root].is_directory() {
+                file::change(host, &["rm", "-rf", &part, &copy]).await?;
+            }
+            file::change(host, &["cp", "-a", "-T", root, &part]).await?;
+            file::change(host, &["mv", "-f", "-T", &part, &copy]).await?;
+        }
+
+        if !host.is_local() {
+            host.make_folder(FOLDER).await?;
+        }
+        // Parallel steps on one host can collide here. At worst, an undo asks the user.
+        OwnEdits::watch(cx, host, &backup.paths).await.or_log();
+        Ok(backup)
+    }
+
+    /// Reads the note of a step. There is none before its start, and after its restore.
+    pub(super) async fn read(host: &Host, id: &str) -> Result<Option<Backup>> {
+        host_notes::read(host, &format!("{id}.backup")).await
+    }
+
+    /// Returns a backup that has copies but no note, as kup 0.6.0 made them. `created` are the paths that did not exist.
+    pub(super) async fn from_copies(
+        host: &Host,
+        id: String,
+        paths: Vec<String>,
+        created: &[&str],
+    ) -> Result<Backup> {
+        let mut before = States::new();
+        for path in &paths {
+            if created.contains(&path.as_str()) {
+                continue;
+            }
+            let copy = beside(path, &id);
+            let state = file_states::read(host, std::slice::from_ref(&copy)).await?.remove(&copy);
+            before.insert(path.clone(), state.ok_or_else(|| lost(host, path, &copy))?);
+        }
+        Ok(Backup { id, paths, before, after: None, has_failed: false })
+    }
+
+    /// Writes the note. The step must not change a file before this.
+    pub(super) async fn save(&self, host: &Host) -> Result<()> {
+        host_notes::write(host, &format!("{}.backup", self.id), self).await
+    }
+
+    /// Reads the current states of the files.
+    pub(super) async fn states(&self, host: &Host) -> Result<States> {
+        file_states::read(host, &self.paths).await
+    }
+
+    /// Records how a command has left the files.
+    pub(super) async fn finish(mut self, host: &Host, has_failed: bool) -> Result<()> {
+        let after = self.states(host).await?;
+        for path in &self.paths {
+            let is_missing = match path.strip_prefix(GLOB) {
+                Some(_) => self.before.is_empty() && after.is_empty(),
+                None => !self.before.contains_key(path) && !after.contains_key(path),
+            };
+            if is_missing && !has_failed {
+                let path = path.trim_start_matches(GLOB);
+                warn_in_step(format!("`keeps` found no {path} before or after the command"));
+            }
+        }
+
+        self.after = Some(after);
+        self.has_failed = has_failed;
+        self.save(host).await
+    }
+
+    /// Returns whether the files still have the changes of a failed attempt.
+    pub(super) async fn is_half_done(&self, host: &Host) -> Result<bool> {
+        if !self.has_failed {
+            return Ok(false);
+        }
+        let now = self.states(host).await?;
+        Ok(now != self.before && self.after.as_ref() == Some(&now))
+    }
+
+    /// Restores the files, and removes the backup. After a conflict it has changed nothing.
+    pub(super) async fn restore(self, cx: &Context, host: &Host) -> Result<()> {
+        let now = self.states(host).await?;
+        let (changed, edited) = self.compare(cx, host, &now).await?;
+        if self.after.is_some() && !edited.is_empty() && !cx.again {
+            return Err(self.conflict(cx, host, &edited, &now));
+        }
+
+        let copies: Vec<String> = self.roots().into_iter().map(|root| self.copy_of(root)).collect();
+        let found = file_states::read(host, &copies).await?;
+        for path in &changed {
+            if self.before.contains_key(path) && !found.contains_key(&self.copy_of(path)) {
+                return Err(lost(host, path, &self.copy_of(path)));
+            }
+        }
+
+        for path in &edited {
+            if now.get(path).is_some_and(|state| !state.is_directory()) {
+                self.save_edit(host, path).await?;
+            }
+        }
+        for path in changed.iter().rev() {
+            self.remove_if_new(host, path, now.get(path)).await?;
+        }
+        for path in &changed {
+            self.put_back(host, path).await?;
+        }
+
+        // The notes go first, so that a missing copy always means a loss.
+        let notes = ["kept", "backup"].map(|ending| host_notes::path(host, &format!("{}.{ending}", self.id)));
+        let mut remove = vec!["rm", "-rf"];
+        remove.extend(notes.iter().chain(&copies).map(String::as_str));
+        file::change(host, &remove).await
+    }
+
+    /// Returns the paths to restore, and those among them that someone else may have edited.
+    async fn compare(&self, cx: &Context, host: &Host, now: &States) -> Result<(Vec<String>, Vec<String>)> {
+        let mut paths = differences(&self.before, now);
+        paths.retain(|path| !(file::is_copy(path) && now.contains_key(path)));
+        let Some(after) = &self.after else { return Ok((paths.clone(), paths)) };
+
+        let own = OwnEdits::read(cx, host).await?;
+        let mut changed = Vec::new();
+        let mut edited = Vec::new();
+        let mut untouched = Vec::new();
+        for path in paths {
+            if own.explains(&path, after.get(&path), now.get(&path)) {
+                changed.push(path);
+            } else if self.before.get(&path) != after.get(&path) {
+                changed.push(path.clone());
+                edited.push(path);
+            } else if !file::is_copy(&path) {
+                untouched.push(path);
+            }
+        }
+
+        if !untouched.is_empty() {
+            let paths = first_of(&untouched, 3);
+            warn_in_step(format!(
+                "not restored on {}, because this step did not make the change: {paths}",
+                host.name
+            ));
+        }
+        Ok((changed, edited))
+    }
+
+    /// Returns the failure for files that were edited after the step. It shows no content, because the journal stores it.
+    fn conflict(&self, cx: &Context, host: &Host, edited: &[String], now: &States) -> Failure {
+        let path = &edited[0];
+        let how = match (self.after.as_ref().and_then(|after| after.get(path)), now.get(path)) {
+            (_, None) => "deleted".to_string(),
+            (None, Some(_)) => "created again".to_string(),
+            (Some(left), Some(now)) if left.hash == now.hash => {
+                format!("changed from {} {} to {} {}", left.mode, left.owner, now.mode, now.owner)
+            }
+            (Some(_), Some(_)) => "edited".to_string(),
+        };
+        let mut text =
+            format!("{path} on {} was {how} after this step, so kup has not restored it", host.name);
+        if edited.len() > 1 {
+            text += &format!(" (also changed: {})", first_of(&edited[1..], 5));
+        }
+
+        let file = shell_word(path);
+        let (look, by_hand) = if self.before.contains_key(path) {
+            let copy = shell_word(&self.copy_of(path));
+            let look = format!("compare it with the original: `diff -uN {copy} {file}`");
+            (look, format!("cp -aT {copy} {file}"))
+        } else {
+            ("the undo would delete it".to_string(), format!("rm {file}"))
+        };
+        // The rollback of one node accepts no decision about an undo.
+        if cx.repairs_node {
+            let hint =
+                format!("{look}; save the edit, run `{by_hand}` on {}, and roll back again", host.name);
+            return Failure::last(text).with_hint(hint);
+        }
+        let hint = format!(
+            "{look}; `kup retry` saves a copy of the edited file and continues, and `kup skip` leaves the step's files as they are"
+        );
+        Failure::last(text).with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY]))
+    }
+
+    async fn save_edit(&self, host: &Host, path: &str) -> Result<()> {
+        let mut number = 1;
+        let file = File { host: host.clone(), path };
+        let saved = loop {
+            let name = beside(path, &format!("edited-{number}"));
+            if !file.is("-e", &name).await? {
+                break name;
+            }
+            number += 1;
+        };
+        file::change(host, &["cp", "-a", "-T", path, &saved]).await?;
+
+        let why = if self.after.is_some() { "was edited" } else { "may have been edited" };
+        warn_in_step(format!(
+            "{path} on {} {why} after this step; that version is saved as {saved}",
+            host.name
+        ));
+        Ok(())
+    }
+
+    /// Removes a path that did not exist, or that is in the way of the original.
+    async fn remove_if_new(&self, host: &Host, path: &str, now: Option<&State>) -> Result<()> {
+        let Some(now) = now else { return Ok(()) };
+        if self.before.get(path).is_some_and(|old| old.is_directory() == now.is_directory()) {
+            return Ok(());
+        }
+        if now.is_directory() {
+            return file::remove_if_empty(host, path).await;
+        }
+        file::change(host, &["rm", "-f", path]).await
+    }
+
+    async fn put_back(&self, host: &Host, path: &str) -> Result<()> {
+        let Some(old) = self.before.get(path) else { return Ok(()) };
+        if old.is_directory() {
+            file::change(host, &["mkdir", "-p", "-m", &old.mode, path]).await?;
+            file::change(host, &["chown", &old.owner, path]).await?;
+            return file::change(host, &["chmod", &old.mode, path]).await;
+        }
+
+        let part = self.part_of(path);
+        file::change(host, &["cp", "-a", "-T", &self.copy_of(path), &part]).await?;
+        File { host: host.clone(), path }.put(&part).await
+    }
+
+    /// Returns the paths that have their own copy, because they are not inside a copied directory.
+    fn roots(&self) -> Vec<&str> {
+        self.before.keys().map(String::as_str).filter(|path| self.root_of(path) == *path).collect()
+    }
+
+    fn root_of<'p>(&self, mut path: &'p str) -> &'p str {
+        while let Some((outer, _)) = path.rsplit_once('/')
+            && self.before.get(outer).is_some_and(State::is_directory)
+        {
+            path = outer;
+        }
+        path
+    }
+
+    fn copy_of(&self, path: &str) -> String {
+        let root = self.root_of(path);
+        format!("{}{}", beside(root, &self.id), &path[root.len()..])
+    }
+
+    fn part_of(&self, path: &str) -> String {
+        beside(path, &format!("{}-part", self.id))
+    }
+}
+
+fn lost(host: &Host, path: &str, copy: &str) -> Failure {
+    Failure::last(format!("{} no longer has {copy}", host.name))
+        .with_hint(format!("this was {path} before the run: restore it yourself"))
+}

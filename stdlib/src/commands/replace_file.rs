@@ -1,0 +1,124 @@
+//! Replaces the content of one file, and undoes this. The new file takes the place of the old one in a single step, so no program
+//! reads half of it.
+
+use runtime::preview::MAX_SIZE;
+
+use crate::commands::backup::Backup;
+use crate::commands::file::{self, Attributes, File, backup_id, beside};
+use crate::commands::file_states;
+use crate::verb::*;
+
+/// Returns what an undo must know about a file before its change.
+pub(super) async fn undo_state(file: &File<'_>, exists: bool) -> Result<Value> {
+    if exists {
+        return Ok(record([("new", Value::Bool(false))]));
+    }
+    let folders = texts(&file.missing_folders().await?);
+    Ok(record([("new", Value::Bool(true)), ("folders", folders)]))
+}
+
+/// Backs up a file and replaces it. Without the argument `owner`, an existing file keeps its owner.
+pub(super) async fn replace(
+    cx: &Context,
+    file: &File<'_>,
+    exists: bool,
+    content: &[u8],
+    mode: u32,
+) -> Result<()> {
+    let host = &file.host;
+    if !exists {
+        for folder in file.missing_folders().await? {
+            file::change(host, &["mkdir", "-p", "-m", "0755", &folder]).await?;
+        }
+    }
+
+    // If an earlier attempt has replaced the file, its backup has the original.
+    let mut earlier = Backup::read(host, &backup_id(cx)).await?;
+    if let Some(backup) = &earlier
+        && backup.after != Some(backup.states(host).await?)
+    {
+        earlier = None;
+    }
+    let mut backup = match earlier {
+        Some(backup) => backup,
+        None => Backup::create(cx, host, backup_id(cx), vec![file.path.to_string()]).await?,
+    };
+
+    let part = part_of(cx, file);
+    host.shell.write(&part, content, 0o600).await.map_err(|error| failure::shell(&error))?;
+    if let Some(owner) = args::optional_text(cx, "owner") {
+        file::change(host, &["chown", owner, &part]).await?;
+    } else if exists {
+        file::change(host, &["chown", &format!("--reference={}", file.path), &part]).await?;
+    }
+    // `chown` can clear bits of the mode, so this comes later.
+    file::change(host, &["chmod", &format!("{mode:o}"), &part]).await?;
+
+    // The note has the new state before the file does, so that a crash leaves no doubt.
+    let new = file_states::read(host, std::slice::from_ref(&part)).await?;
+    backup.after = Some(new.into_values().map(|state| (file.path.to_string(), state)).collect());
+    backup.save(host).await?;
+    file.put(&part).await
+}
+
+/// Restores the file that `verb` has replaced, or removes the one that it has created.
+pub(super) async fn undo(verb: &dyn Action, cx: &Context, before: &Value) -> Result<()> {
+    let file = File::at(cx, args::text(cx, "path")?)?;
+    let host = &file.host;
+    let backup = match Backup::read(host, &backup_id(cx)).await? {
+        Some(backup) => Some(backup),
+        None => {
+            let is_written = matches!(if_available(verb.check(cx).await)?, Some(Check::Done(_)));
+            without_note(cx, &file, before, is_written).await?
+        }
+    };
+    if let Some(backup) = backup {
+        backup.restore(cx, host).await?;
+    }
+
+    file::change(host, &["rm", "-f", &part_of(cx, &file)]).await?;
+    for folder in read_texts(before.get("folders")).iter().rev() {
+        file::remove_if_empty(host, folder).await?;
+    }
+    Ok(())
+}
+
+/// Finds the backup of a step that kup 0.6.0 has run. There is none if the step failed early, or is already undone.
+async fn without_note(
+    cx: &Context,
+    file: &File<'_>,
+    before: &Value,
+    is_written: bool,
+) -> Result<Option<Backup>> {
+    let is_new = before.get("new") == Some(&Value::Bool(true));
+    if !is_new && !is_written && !file.is("-e", &beside(file.path, &backup_id(cx))).await? {
+        return Ok(None);
+    }
+
+    let created = if is_new { vec![file.path] } else { Vec::new() };
+    let mut backup =
+        Backup::from_copies(&file.host, backup_id(cx), vec![file.path.to_string()], &created).await?;
+    if is_written {
+        backup.after = Some(backup.states(&file.host).await?);
+    }
+    Ok(Some(backup))
+}
+
+fn part_of(cx: &Context, file: &File<'_>) -> String {
+    beside(file.path, &format!("{}-new", backup_id(cx)))
+}
+
+/// Returns the old and the new content of a file, if both are short texts.
+pub(super) async fn preview(file: &File<'_>, old: Option<&Attributes>, new: Vec<u8>) -> Result<Preview> {
+    let empty = Preview { subject: file.path.to_string(), ..Preview::default() };
+    if new.len() > MAX_SIZE || old.is_some_and(|old| old.size > MAX_SIZE) {
+        return Ok(Preview { note: Some("the file is too large for a diff".to_string()), ..empty });
+    }
+
+    let old = file.read().await?;
+    let as_text = |bytes: Vec<u8>| String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    Ok(match (old.map(as_text), as_text(new)) {
+        (Some(None), _) | (_, None) => Preview { note: Some("the file is binary".to_string()), ..empty },
+        (old, new) => Preview { old: old.flatten(), new, ..empty },
+    })
+}
