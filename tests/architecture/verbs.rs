@@ -76,6 +76,7 @@ const BLOCKING: &[&str] = &[
 const SHORT: &[&str] = &[
     "stdlib/src/addons/ensure_field.rs",
     "stdlib/src/checks.rs",
+    "stdlib/src/commands/ensure_line.rs",
     "stdlib/src/commands/kept_files.rs",
     "stdlib/src/commands/read_command.rs",
     "stdlib/src/commands/service.rs",

@@ -55,7 +55,7 @@ const ELSEWHERE: [&str; 8] =
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own services, packages and objects have the row `runbook`.
-const ALONE: [&str; 15] = [
+const ALONE: [&str; 16] = [
     "check release",
     "helm upgrade",
     "wait release",
@@ -66,6 +66,7 @@ const ALONE: [&str; 15] = [
     "ensure annotation",
     "ensure field",
     "ensure label",
+    "ensure line",
     "ensure packages",
     "ensure service",
     "require",

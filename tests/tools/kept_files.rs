@@ -141,6 +141,30 @@ async fn a_resumed_command_that_has_ended_keeps_its_work() {
 }
 
 #[tokio::test]
+async fn the_undo_of_a_line_stops_at_a_later_edit() {
+    let Some(run) = Run::with(&["a"]) else { return };
+    let cx = run.step("line", &[], &[("path", &run.path("a")), ("text", "new")]);
+    begin(&cx, "ensure line").await.unwrap();
+    let verb = operations::library::actions().get("ensure line").unwrap().clone();
+
+    run.put("a", "old\nnew\nlater\n");
+    verb.undo(&cx, &Value::None).await.unwrap_err();
+    run.put("a", "old\nnew\n");
+    verb.undo(&cx, &Value::None).await.unwrap();
+    assert_eq!(run.text("a"), "old\n");
+}
+
+#[tokio::test]
+async fn parallel_steps_lose_no_line() {
+    let Some(run) = Run::with(&["a"]) else { return };
+    let [one, mut two] =
+        ["1", "2"].map(|text| run.step(text, &[], &[("path", &run.path("a")), ("text", text)]));
+    two.session = one.session.clone();
+    tokio::try_join!(begin(&one, "ensure line"), begin(&two, "ensure line")).unwrap();
+    assert_eq!(run.text("a").lines().count(), 3);
+}
+
+#[tokio::test]
 async fn files_that_kup_0_6_has_kept_are_restored() {
     let Some(run) = Run::with(&["a", "created", "b.list"]) else { return };
     let mut hash = Sha256::default();

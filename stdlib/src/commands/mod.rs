@@ -6,6 +6,7 @@ use crate::packages::ensure::EnsurePackages;
 use crate::verb::*;
 
 mod backup;
+mod ensure_line;
 mod file;
 mod file_states;
 mod host_notes;
@@ -30,6 +31,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("ensure annotation", Ensure::Annotation),
         verb("ensure field", Ensure::Field),
         verb("ensure label", Ensure::Label),
+        verb("ensure line", ensure_line::EnsureLine),
         verb("ensure packages", EnsurePackages),
         verb("ensure service", service::EnsureService),
         verb("read command", read_command::ReadCommand),
