@@ -62,6 +62,15 @@ pub enum Secret {
     File(String),
     /// The output of a command that runs on the machine where kup runs.
     Command(String),
+    /// The output of a command that a step has run on a host.
+    OnHost {
+        /// The name of the host.
+        host: Box<str>,
+        /// The command line.
+        line: Box<str>,
+        /// A few digits that show whether the output has changed.
+        checksum: Box<str>,
+    },
 }
 
 /// A type of the language.

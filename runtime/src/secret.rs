@@ -39,6 +39,7 @@ pub struct Secrets {
     known: Mutex<Known>,
 }
 
+#[derive(Clone)]
 struct Known {
     /// The texts to mask. Each has its mark for states.
     marks: Replacements,
@@ -58,7 +59,7 @@ pub fn without_secrets(text: &str) -> String {
 }
 
 /// The text that replaces a secret.
-pub(crate) const MASK: &str = "***";
+pub const MASK: &str = "***";
 
 /// The beginning of the marks that replace secrets in the states of steps.
 const MARK: &str = "***kup:";
@@ -67,7 +68,7 @@ const MARK: &str = "***kup:";
 const WHOLE: &str = "#0***";
 
 /// The minimum length of a secret, and of a line that is masked separately.
-const MIN_LENGTH: usize = 4;
+pub const MIN_LENGTH: usize = 4;
 
 impl Secrets {
     /// Creates the secrets of a run.
@@ -82,16 +83,32 @@ impl Secrets {
         Secrets::new(Arc::new(Closed))
     }
 
+    /// Returns a copy that knows the secrets read so far, but cannot read any.
+    pub(crate) fn closed_copy(&self) -> Secrets {
+        Secrets { source: Arc::new(Closed), known: Mutex::new(self.known().clone()) }
+    }
+
+    /// Returns a secret that kup has already read.
+    pub fn remembered(&self, secret: &Secret) -> Option<String> {
+        self.known().texts.all.get(&format!("{MARK}{}{WHOLE}", place(secret))).cloned()
+    }
+
     /// Reads a secret from its source. From now on it is masked.
     pub async fn reveal(&self, secret: &Secret) -> Result<String, Failure> {
         let content = self.source.read(secret).await.map_err(|why| {
             Failure::last(format!("cannot read a secret: {why}"))
                 .with_hint("store it where the playbook expects it, then run `kup resume`")
         })?;
+        self.remember(secret, &content);
+        Ok(content)
+    }
+
+    /// Masks the content of a secret from now on.
+    pub fn remember(&self, secret: &Secret, content: &str) {
         let place = place(secret);
         let lines = content.lines().map(str::trim).filter(|line| line.len() >= MIN_LENGTH);
-        let parts = std::iter::once(content.as_str()).chain(lines).filter(|part| !part.is_empty());
-        let forms = parts.flat_map(printed).chain(encoded(&content));
+        let parts = std::iter::once(content).chain(lines).filter(|part| !part.is_empty());
+        let forms = parts.flat_map(printed).chain(encoded(content));
         let mut known = self.known();
         let mut read = READ.lock().unwrap_or_else(PoisonError::into_inner);
         for (i, text) in forms.enumerate() {
@@ -102,8 +119,6 @@ impl Secrets {
                 read.add(&text, MASK);
             }
         }
-        drop((known, read));
-        Ok(content)
     }
 
     /// Reads all secrets of a plan, so that a missing one is reported before anything is started.
@@ -254,6 +269,7 @@ pub(crate) fn place(secret: &Secret) -> String {
         Secret::Env(name) => format!("${name}"),
         Secret::File(path) => format!("`{path}`"),
         Secret::Command(line) => format!("the output of `{line}`"),
+        Secret::OnHost { host, line, checksum } => format!("the output {checksum} of `{line}` on {host}"),
     }
 }
 
@@ -309,6 +325,7 @@ fn collect<'v>(value: &'v Value, found: &mut IndexSet<&'v Secret>) {
 }
 
 /// Texts with their replacements. The time of a search grows only slowly with their number.
+#[derive(Clone)]
 struct Replacements {
     all: BTreeMap<String, String>,
     /// Whether a text begins with this byte.

@@ -33,13 +33,13 @@ impl Session {
         self.run_id == PLAN
     }
 
-    /// Returns the session in which the steps of a plan are probed. It cannot change anything, and probes do
-    /// not need secrets.
+    /// Returns the session in which the steps of a plan are probed. It cannot change anything, and reads no
+    /// further secret.
     pub fn for_probes(&self) -> Session {
         Session {
             run_id: PLAN.to_string(),
             ports: read_only(self.ports.clone()),
-            secrets: Arc::new(Secrets::closed()),
+            secrets: Arc::new(self.secrets.closed_copy()),
             ..self.clone()
         }
     }

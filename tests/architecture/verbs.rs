@@ -79,6 +79,7 @@ const SHORT: &[&str] = &[
     "stdlib/src/commands/ensure_line.rs",
     "stdlib/src/commands/kept_files.rs",
     "stdlib/src/commands/read_command.rs",
+    "stdlib/src/commands/read_secret.rs",
     "stdlib/src/commands/service.rs",
     "stdlib/src/commands/write_file.rs",
     "stdlib/src/etcd/read_member.rs",

@@ -55,7 +55,7 @@ const ELSEWHERE: [&str; 8] =
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own services, packages and objects have the row `runbook`.
-const ALONE: [&str; 16] = [
+const ALONE: [&str; 17] = [
     "check release",
     "helm upgrade",
     "wait release",
@@ -69,6 +69,7 @@ const ALONE: [&str; 16] = [
     "ensure line",
     "ensure packages",
     "ensure service",
+    "read secret",
     "require",
     "restart service",
     "restore kept files",

@@ -137,7 +137,9 @@ struct Places;
 #[async_trait]
 impl SecretSource for Places {
     async fn read(&self, secret: &Secret) -> Result<String, String> {
-        let (Secret::Env(place) | Secret::File(place) | Secret::Command(place)) = secret;
+        let (Secret::Env(place) | Secret::File(place) | Secret::Command(place)) = secret else {
+            return Err("it is on a host".to_string());
+        };
         Ok(place.clone())
     }
 }

@@ -15,13 +15,14 @@ use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, Progress, Verbs, cycles};
 
 /// The verbs that are always in scope since kup 0.6.0 or later. A module from before can have a task with such a name, which then wins.
-const NEWER_VERBS: [&str; 10] = [
+const NEWER_VERBS: [&str; 11] = [
     "ensure annotation",
     "ensure field",
     "ensure label",
     "ensure line",
     "ensure packages",
     "ensure service",
+    "read secret",
     "require",
     "restart service",
     "restore kept files",

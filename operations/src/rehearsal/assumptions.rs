@@ -199,6 +199,7 @@ fn example(ty: &Type) -> Value {
         Type::Duration => Value::Duration(0),
         Type::Share => Value::Share(0),
         Type::Size => Value::Size(0),
+        Type::Secret => Value::Secret(dsl::value::Secret::Env("EXAMPLE".to_string())),
         Type::Nodes => Value::Nodes(Vec::new()),
         Type::List(_) => Value::List(Vec::new()),
         Type::Record(fields) => {
@@ -210,7 +211,6 @@ fn example(ty: &Type) -> Value {
         | Type::Batch
         | Type::Word(_)
         | Type::Node
-        | Type::Secret
         | Type::Optional(_) => Value::None,
     }
 }

@@ -36,6 +36,9 @@ impl SecretSource for LocalSecrets {
                 content.map_err(std::io::Error::other).flatten().map_err(|e| format!("{place}: {e}"))?
             }
             Secret::Command(line) => self.printed(line).await?,
+            Secret::OnHost { .. } => {
+                return Err("only `write file` and `stdin` accept the result of `read secret`".to_string());
+            }
         };
         let content = content.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
         if content.is_empty() { Err(format!("{place} is empty")) } else { Ok(content.to_string()) }

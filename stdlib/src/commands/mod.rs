@@ -13,6 +13,7 @@ mod host_notes;
 mod kept_files;
 mod own_edits;
 mod read_command;
+mod read_secret;
 mod replace_file;
 mod require;
 mod result;
@@ -35,6 +36,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("ensure packages", EnsurePackages),
         verb("ensure service", service::EnsureService),
         verb("read command", read_command::ReadCommand),
+        verb("read secret", read_secret::ReadSecret),
         check("require", |cx| Box::pin(require::check(cx))),
         verb("restart service", service::RestartService),
         verb("restore kept files", kept_files::RestoreKeptFiles),

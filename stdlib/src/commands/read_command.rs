@@ -12,7 +12,8 @@ impl Action for ReadCommand {
         &["line"]
     }
 
-    async fn check(&self, _: &Context) -> Result<Check> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        result::check(cx)?;
         Ok(needs("", ""))
     }
 
@@ -20,7 +21,7 @@ impl Action for ReadCommand {
         let host = Host::of(cx)?;
         let output = host.run(reading_line(&host, args::text(cx, "line")?)).await?;
         if !output.ok() {
-            return Err(failure::exit_code(&cx.secrets.mask_output(output)));
+            return Err(failure::exit_code(&result::shown(cx, output)));
         }
         Ok(Progress::Done(Value::Text(result::of(cx, output)?)))
     }

@@ -5,6 +5,29 @@ use crate::verb::*;
 /// The largest result. Each one is stored in the journal, which can be a Secret.
 const LARGEST: usize = 256 * 1024;
 
+/// Returns whether the output of a command must stay out of the journal and the logs.
+pub(super) fn is_sensitive(cx: &Context) -> bool {
+    args::is_true(cx, "sensitive")
+}
+
+/// Fails if a later step uses the output of a sensitive command.
+pub(super) fn check(cx: &Context) -> Result<()> {
+    if !cx.gives || !is_sensitive(cx) {
+        return Ok(());
+    }
+    let text = "a sensitive output cannot be a result, because the journal stores results";
+    let hint = "use `let key = read secret \"cat FILE\"`, and pass it on with `secret=key` or `stdin=key`";
+    Err(Failure::last(text).with_hint(hint).for_certain())
+}
+
+/// Returns the output of a command as kup may show and store it.
+pub(super) fn shown(cx: &Context, output: Output) -> Output {
+    if is_sensitive(cx) {
+        return Output { stdout: "(sensitive output)".to_string(), stderr: String::new(), ..output };
+    }
+    cx.secrets.mask_output(output)
+}
+
 /// Returns whether a line on stderr comes from the command, and not from a warning of sudo or the login shell.
 fn is_from_command(line: &str) -> bool {
     let is_noise = line.starts_with("sudo: unable to resolve host") || line.contains("warning: setlocale");
@@ -14,7 +37,7 @@ fn is_from_command(line: &str) -> bool {
 /// Returns the result of a command that has succeeded. If no step uses it, this is only the end of the output, for display.
 pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     let printed = output.stdout.clone();
-    let Output { stdout: masked, stderr, .. } = cx.secrets.mask_output(output);
+    let Output { stdout: masked, stderr, .. } = shown(cx, output);
     if !cx.gives {
         let tail = failure::tail(&masked);
         let lines: Vec<&str> = tail.lines().collect();

@@ -7,7 +7,7 @@
 use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
 use crate::commands::own_edits::OwnEdits;
-use crate::commands::{host_notes, kept_files, reading_line, result};
+use crate::commands::{host_notes, kept_files, read_secret, reading_line, result};
 use crate::host::FOLDER;
 use crate::host::background::Unit;
 use crate::verb::*;
@@ -16,6 +16,7 @@ const WHAT: &str = "the command";
 
 /// Runs the command in `unless`, if there is one, to check whether the work is done.
 pub(crate) async fn check(cx: &Context) -> Result<Check> {
+    result::check(cx)?;
     let host = Host::of(cx)?;
     if let Some(unless) = args::optional_text(cx, "unless") {
         if unless.trim().is_empty() {
@@ -36,7 +37,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
 pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Result<Progress> {
     let mut command = Command { root: !host.is_local(), ..Command::change(argv) };
     let detached = cx.long && !host.is_local();
-    if let Some(content) = args::secret(cx, "stdin").await? {
+    if let Some(content) = read_secret::reveal(cx, cx.args.get("stdin")).await? {
         if detached {
             return Err(Failure::last("a `long` command runs in the background and has no standard input")
                 .with_hint("remove `long` or `stdin`"));
@@ -128,6 +129,7 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
     match background::poll(cx, &host, handle, WHAT).await? {
         Unit::Ended(output) => ended(cx, &host, output).await,
+        Unit::Runs(_) if result::is_sensitive(cx) => Ok(background::started(cx, handle, &host, WHAT)),
         unit @ (Unit::Runs(_) | Unit::Away) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
     }
 }
@@ -150,7 +152,7 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
     if marked && detached {
         Marker::None.write(cx, host).await?;
     }
-    Err(failure::exit_code(&cx.secrets.mask_output(output)))
+    Err(failure::exit_code(&result::shown(cx, output)))
 }
 
 fn half_done(host: &Host) -> Failure {

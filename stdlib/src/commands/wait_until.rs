@@ -18,6 +18,7 @@ impl Action for WaitUntil {
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
+        result::check(cx)?;
         if args::duration(cx, "every")?.is_zero() {
             return Err(Failure::last("`every=0s` would run the command without a pause")
                 .with_hint("write for example `every=10s`")
@@ -37,7 +38,7 @@ impl Action for WaitUntil {
         let answer = host.answered(host.shell.run(&line).await)?;
         Ok(match answer {
             Ok(output) if output.ok() => Progress::Done(Value::Text(result::of(cx, output)?)),
-            Ok(output) => pending(handle, reason(&cx.secrets.mask_output(output)), every),
+            Ok(output) => pending(handle, reason(&result::shown(cx, output)), every),
             Err(reason) => pending(handle, reason, every),
         })
     }
