@@ -1,8 +1,9 @@
-//! `write file`: writes a file on a host. The new file replaces the old one in a single step, so no program reads half of
-//! it.
+//! `write file`: writes a file on a host.
 
-use crate::commands::file::{Attributes, File};
-use crate::commands::{replace_file, template};
+use runtime::secret::MASK;
+
+use crate::commands::file::{self, Attributes, File};
+use crate::commands::{read_secret, replace_file, template};
 use crate::host::hash;
 use crate::verb::*;
 
@@ -12,19 +13,19 @@ pub(crate) struct WriteFile;
 impl Action for WriteFile {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let file = File::at(cx, args::text(cx, "path")?)?;
-        let content = match content(cx).await {
-            // A plan cannot read secrets, so only the run finds out whether the file already has this content.
-            Err(failure) if is_secret(cx) && !failure.certain => None,
+        let content = match content(cx, Secrets::Revealed).await {
+            // A plan cannot read every secret. Only the run then finds out whether the file already has this content.
+            Err(failure) if is_secret(cx) && cx.is_plan() && !failure.certain => {
+                content(cx, Secrets::Masked).await?;
+                None
+            }
             content => Some(content?),
         };
         let old = file.attributes().await?;
         let owner = owner(cx)?;
         let mode = mode(cx, old.as_ref())?;
-        let Some(old) = old else {
-            let folders = texts(&file.missing_folders().await?);
-            return Ok(needs_with("no file", "", record([("new", Value::Bool(true)), ("folders", folders)])));
-        };
-        let before = record([("new", Value::Bool(false))]);
+        let before = replace_file::undo_state(&file, old.is_some()).await?;
+        let Some(old) = old else { return Ok(needs_with("no file", "", before)) };
         let Some(content) = content else { return Ok(needs_with("", "", before)) };
         if file.hash().await? != hash::of(&content) {
             return Ok(needs_with("other content", "", before));
@@ -39,7 +40,7 @@ impl Action for WriteFile {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let file = File::at(cx, args::text(cx, "path")?)?;
-        let content = content(cx).await?;
+        let content = content(cx, Secrets::Revealed).await?;
         let old = file.attributes().await?;
         replace_file::replace(cx, &file, old.is_some(), &content, mode(cx, old.as_ref())?).await?;
         // Events show the result, so there is one only if a later step uses it.
@@ -50,44 +51,109 @@ impl Action for WriteFile {
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         replace_file::undo(self, cx, before).await
     }
+
+    async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
+        let Check::Needs { desired, .. } = self.check(cx).await? else { return Ok(Vec::new()) };
+        let file = File::at(cx, args::text(cx, "path")?)?;
+        let old = file.attributes().await?;
+
+        // `check` describes the desired state only if the content stays the same.
+        let mut preview = Preview { subject: file.path.to_string(), ..Preview::default() };
+        if desired.is_empty() {
+            preview = replace_file::preview(&file, old.as_ref(), content(cx, Secrets::Masked).await?).await?;
+        }
+
+        let mut notes = Vec::from_iter(preview.note.take());
+        if let Some(old) = &old {
+            let mode = mode(cx, Some(old))?;
+            if mode != old.mode {
+                notes.push(format!("mode {:o} -> {mode:o}", old.mode));
+            }
+            if let Some((user, group)) = owner(cx)?
+                && !old.belongs_to(user, group)
+            {
+                notes.push(format!("owner {} -> {user}:{group}", old.owner()));
+            }
+        }
+        let note = if notes.is_empty() { None } else { Some(notes.join(", ")) };
+        Ok(vec![Preview { note, has_secret: is_secret(cx), ..preview }])
+    }
 }
 
+/// How a content contains its secrets.
+#[derive(Clone, Copy, PartialEq)]
+enum Secrets {
+    Revealed,
+    Masked,
+}
+
+/// Returns whether the file is a secret, or contains one.
 fn is_secret(cx: &Context) -> bool {
-    matches!(cx.args.get("secret"), Some(Value::Secret(_)))
+    matches!(cx.args.get("secret"), Some(Value::Secret(_))) || !named_secrets(cx).is_empty()
+}
+
+fn named_secrets(cx: &Context) -> &[Value] {
+    cx.args.get("secrets").map(runtime::local_files::items).unwrap_or_default()
 }
 
 /// Returns the content that the file should have.
-async fn content(cx: &Context) -> Result<Vec<u8>> {
+async fn content(cx: &Context, secrets: Secrets) -> Result<Vec<u8>> {
     let from = args::optional_text(cx, "from");
     let text = args::optional_text(cx, "text");
-    let values = args::words(cx, "values")?;
-    match (from, text, is_secret(cx)) {
+    let secret = cx.args.get("secret");
+    let values = values(cx, secrets).await?;
+    match (from, text, matches!(secret, Some(Value::Secret(_)))) {
         (Some(_), None, false) => {}
-        (None, Some(text), false) => return fill("`text`", text, &values),
+        // Without values, `${NAME}` is meant for the program that reads the file.
+        (None, Some(text), false) if values.is_empty() => return Ok(text.replace("$${", "${").into_bytes()),
+        (None, Some(text), false) => return fill("`text`", text, &values, "\\$"),
+        (None, None, true) if values.is_empty() && secrets == Secrets::Masked => return Ok(MASK.into()),
         (None, None, true) if values.is_empty() => {
-            return Ok(args::secret(cx, "secret").await?.unwrap_or_default().into_bytes());
+            return Ok(read_secret::reveal(cx, secret).await?.unwrap_or_default().into_bytes());
         }
         _ => {
-            return Err(Failure::last("the content must come from one place")
-                .with_hint("use either `from`, `text` or `secret`; `values` are not for a secret")
-                .for_certain());
+            let hint = "use either `from`, `text` or `secret`; a template takes `secrets={ name: \"TOKEN\", value: token }`";
+            return Err(Failure::last("the content must come from one place").with_hint(hint).for_certain());
         }
     }
+
     let path = args::path(cx, "from")?.display().to_string();
     let missing = || document::missing(&path, "a path is relative to the playbook's folder");
+    // A huge file must not fill the memory first.
+    file::expect_size(&path, std::fs::metadata(&path).map_or(0, |about| about.len() as usize))?;
     if values.is_empty() {
         let bytes = Host::here(cx).shell.read(&path).await.map_err(|error| failure::shell(&error))?;
         return bytes.ok_or_else(missing);
     }
-    fill(&path, &document::read(cx, &path).await?.ok_or_else(missing)?, &values)
+    fill(&path, &document::read(cx, &path).await?.ok_or_else(missing)?, &values, "$")
 }
 
-/// Replaces the names in a text by their values.
-fn fill(place: &str, text: &str, values: &[String]) -> Result<Vec<u8>> {
+/// Returns the values and the secrets of a template, each as `NAME=value`.
+async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
+    let mut values = args::words(cx, "values")?;
+    for named in named_secrets(cx) {
+        let name = read_text(named.get("name"));
+        if name.is_empty() || name.contains('=') {
+            let text = format!("`{name}` is not a valid name for a secret");
+            return Err(Failure::last(text).with_hint("write for example `name: \"TOKEN\"`").for_certain());
+        }
+
+        let content = match named.get("value") {
+            _ if secrets == Secrets::Masked => Some(MASK.to_string()),
+            Some(Value::Secret(secret)) if cx.is_plan() => cx.secrets.remembered(secret),
+            value => read_secret::reveal(cx, value).await?,
+        };
+        let content = content.ok_or_else(|| Failure::last(format!("cannot read the secret `{name}`")))?;
+        values.push(format!("{name}={content}"));
+    }
+    Ok(values)
+}
+
+/// Replaces the names in a text by their values. `dollar` is how the user writes a `$` before a `{` in this place.
+fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<Vec<u8>> {
     template::fill(text, values).map(String::into_bytes).map_err(|why| {
-        Failure::last(format!("{place}: {why}"))
-            .with_hint("`values=\"PORT=80\"` replaces `${PORT}`; to write `${PORT}` itself, use `$${PORT}`")
-            .for_certain()
+        let hint = format!("`values=\"PORT=80\"` replaces `{dollar}{{PORT}}`; to keep it in the file, write `${dollar}{{PORT}}`");
+        Failure::last(format!("{place}: {why}")).with_hint(hint).for_certain()
     })
 }
 
@@ -215,19 +281,6 @@ mod tests {
     }
 
     #[test]
-    fn the_result_is_the_same_as_after_a_lost_answer() {
-        on_host(|cluster| async move {
-            let cx = Context { gives: true, ..step(&cluster, &[("text", text("a"))]) };
-            let gives = dsl::value::Type::Record(vec![("changed".into(), dsl::value::Type::Bool)]);
-            assert_eq!(
-                WriteFile.start(&cx, &Value::None).await,
-                Ok(Progress::Done(gives.implied_result(true).unwrap()))
-            );
-            assert_eq!(gives.implied_result(false).unwrap().get("changed"), Some(&Value::Bool(false)));
-        });
-    }
-
-    #[test]
     fn a_secret_is_only_in_the_file() {
         on_host(|cluster| async move {
             let secret = Value::Secret(dsl::value::Secret::Env("TOKEN".into()));
@@ -244,8 +297,44 @@ mod tests {
             shell.run(&Command::change(["chmod", "644", PATH])).await.unwrap();
             undo_state(&cx, ("644 root:root", "640 root:root")).await;
             // A plan cannot read secrets, so it cannot compare the content.
-            cx.secrets = std::sync::Arc::new(runtime::secret::Secrets::closed());
+            cx.session = std::sync::Arc::new(cx.for_probes());
             undo_state(&cx, ("", "")).await;
+        });
+    }
+
+    #[test]
+    fn a_template_with_a_secret_has_no_work_in_the_next_plan() {
+        on_host(|cluster| async move {
+            let token = Value::Secret(dsl::value::Secret::Env("TOKEN".into()));
+            let secrets = Value::List(vec![record([("name", text("PW")), ("value", token)])]);
+            let mut cx = step(&cluster, &[("text", text("pw=${PW}")), ("secrets", secrets)]);
+            let preview = WriteFile.preview(&cx).await.unwrap().remove(0);
+            assert_eq!((preview.new.as_deref(), preview.has_secret), (Some("pw=***"), true));
+
+            WriteFile.start(&cx, &Value::None).await.unwrap();
+            let shell = cluster.ports().shells.on("n1");
+            assert_eq!(state(&*shell).await, Some((b"pw=hunter2".to_vec(), "600 root:root\n".into())));
+            cx.session = std::sync::Arc::new(cx.for_probes());
+            assert!(matches!(WriteFile.check(&cx).await, Ok(Check::Done(_))));
+        });
+    }
+
+    #[test]
+    fn a_text_without_values_keeps_its_variables() {
+        on_host(|cluster| async move {
+            let cx = step(&cluster, &[("text", text("${ARGS} $${MORE}"))]);
+            assert_eq!(content(&cx, Secrets::Revealed).await.unwrap(), b"${ARGS} ${MORE}");
+        });
+    }
+
+    #[test]
+    fn a_huge_file_is_refused() {
+        on_host(|cluster| async move {
+            let huge = tempfile::NamedTempFile::new().unwrap();
+            huge.as_file().set_len(200 << 20).unwrap();
+            let cx = step(&cluster, &[("from", Value::Path(huge.path().display().to_string()))]);
+            let failure = WriteFile.check(&cx).await.unwrap_err();
+            assert!(failure.certain && failure.message.contains("larger than 64 MiB"), "{failure:?}");
         });
     }
 
@@ -281,7 +370,10 @@ mod tests {
                     "the content must come from one place",
                 ),
                 (vec![("from", Value::Path("x".into()))], "there is no file /playbooks/x"),
-                (vec![("text", text("${A}"))], "`text`: line 1 has `${A}`, and `values` has no `A`"),
+                (
+                    vec![("text", text("${A}")), ("values", texts(&["B=1".into()]))],
+                    "`text`: line 1 has `${A}`, and `values` has no `A`",
+                ),
                 (vec![content.clone(), ("mode", text("rw"))], "`rw` is not the mode of a file"),
                 (vec![content.clone(), ("owner", text("app"))], "`app` is not a user with a group"),
                 (

@@ -50,6 +50,21 @@ fn a_result_is_whole_and_only_its_display_is_short() {
     expect_after(kup, r#"write file "/etc/b" text="1\n\n\t2\n3\n4\n5\n""#);
 }
 
+#[test]
+fn sensitive_output_and_a_secret_from_a_node_are_not_stored() {
+    // Only the simulated files contain the whole word.
+    let kup = with_lane(
+        r#"write file "/etc/key" text="hun\${REST}" values="REST=ter2"
+           read command "cat /etc/key" sensitive=true
+           let key = read secret "cat /etc/key"
+           write file "/etc/b" text="pw=\${PW}" secrets={ name: "PW", value: key }
+           read command "cat /etc/b""#,
+    );
+    let events = kup.run("run p.kup --sim c.toml --yes --json").exits(0).json();
+    assert!(!events.iter().any(|event| event.to_string().contains("hunter2")), "{events:#?}");
+    expect_after(kup, r#"ensure line "/etc/b" "pw=hunter2""#);
+}
+
 const RUNBOOK: &str = r#"
     write file "/etc/mode" text="old"
     drain
