@@ -752,7 +752,7 @@ impl Problem<'_> {
                 .hint(format!("`sh -n` says: {why}")),
             Problem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
                 .label("the script fails when it gets here")
-                .hint("a script can call its own functions, those of Rhai, and those in `kup doc scripts`"),
+                .hint("a script can call its own functions, those of Rhai, and those in `kup doc language`"),
         }
     }
 }
