@@ -56,7 +56,7 @@ async fn service(process: &Process, verb: &str, name: &str, command: &Command) -
         "show" => Ok(success(
             process.on(|node| node.services.get(name).map(|service| service.properties())).unwrap_or(shown),
         )),
-        "reset-failed" => Ok(success("")),
+        "cat" | "reset-failed" => Ok(success("")),
         _ => {
             if is_invented {
                 process.on(|node| node.services.insert(name.to_string(), first));

@@ -1,5 +1,7 @@
 //! `ensure service` and `restart service`: a unit of systemd that the user names.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use crate::host::systemd::property;
@@ -38,6 +40,13 @@ impl State {
     }
 }
 
+/// Whether each unit in `Also=` was enabled. systemctl enables and disables these units together with the service.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Companions {
+    also: BTreeMap<String, bool>,
+}
+
 /// A service on its host.
 struct Service<'c> {
     cx: &'c Context,
@@ -70,11 +79,29 @@ impl<'c> Service<'c> {
     /// Returns those parts of the state that `wanted` has. A missing service is stopped and disabled.
     async fn state(&self, wanted: State) -> Result<State> {
         let shown = self.show().await?.unwrap_or_default();
-        let is_enabled = matches!(property(&shown, "UnitFileState"), "enabled" | "alias");
         Ok(State {
             running: wanted.running.map(|_| is_active(&shown)),
-            enabled: wanted.enabled.map(|_| is_enabled),
+            enabled: wanted.enabled.map(|_| is_enabled(&shown)),
         })
+    }
+
+    async fn companions(&self) -> Result<Companions> {
+        // `systemctl show` lacks the section `[Install]`. A missing unit prints nothing.
+        let files =
+            self.host.run(Command::read(["systemctl", "cat", "--", self.name]).as_root()).await?.stdout;
+        let mut also = BTreeMap::new();
+        for line in files.lines() {
+            let Some(names) = line.trim().strip_prefix("Also=") else { continue };
+            for name in names.split_whitespace() {
+                // `systemctl show` refuses specifiers and templates.
+                if name.contains('%') || name.contains("@.") {
+                    continue;
+                }
+                let unit = Service { cx: self.cx, host: self.host.clone(), name };
+                also.insert(name.to_string(), is_enabled(&unit.show().await?.unwrap_or_default()));
+            }
+        }
+        Ok(Companions { also })
     }
 
     async fn control(&self, verb: &str) -> Result<()> {
@@ -133,6 +160,10 @@ impl<'c> Service<'c> {
     }
 }
 
+fn is_enabled(shown: &str) -> bool {
+    matches!(property(shown, "UnitFileState"), "enabled" | "alias")
+}
+
 fn is_active(shown: &str) -> bool {
     matches!(property(shown, "ActiveState"), "active" | "reloading")
 }
@@ -148,7 +179,12 @@ impl Action for EnsureService {
         if now == wanted {
             return Ok(done(format!("{} is {}", service.name, now.text())));
         }
-        Ok(needs_with(now.text(), wanted.text(), handle::write(&now)))
+
+        let mut before = handle::write(&now);
+        if now.enabled != wanted.enabled {
+            before = handle::add(&before, &service.companions().await?);
+        }
+        Ok(needs_with(now.text(), wanted.text(), before))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -157,7 +193,15 @@ impl Action for EnsureService {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        Service::of(cx)?.change_to(handle::read(before)?).await
+        let service = Service::of(cx)?;
+        service.change_to(handle::read(before)?).await?;
+
+        let companions: Companions = handle::read(before)?;
+        for (name, was_enabled) in &companions.also {
+            let unit = Service { cx, host: service.host.clone(), name };
+            unit.change_to(State { running: None, enabled: Some(*was_enabled) }).await?;
+        }
+        Ok(())
     }
 }
 
@@ -183,5 +227,40 @@ impl Action for RestartService {
         service.start("restart").await?;
         service.expect(State { running: Some(true), enabled: None }).await?;
         Ok(Progress::Done(Value::None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixture::Fixture;
+
+    /// Returns a host whose service and socket are in these states, one for each query.
+    fn host(service: &[&str], socket: &[&str]) -> Fixture {
+        let mut fixture = Fixture::default()
+            .says("systemctl cat -- iscsid", "[Install]\nAlso=iscsid.socket other@%i.service\n")
+            .says("systemctl daemon-reload", "")
+            .says("systemctl disable -- iscsid", "")
+            .says("systemctl enable -- iscsid.socket", "");
+        for (unit, states) in [("iscsid", service), ("iscsid.socket", socket)] {
+            for state in states {
+                let show = format!("systemctl show -p LoadState,ActiveState,UnitFileState -- {unit}");
+                fixture = fixture.says(&show, &format!("UnitFileState={state}\n"));
+            }
+        }
+        fixture
+    }
+
+    #[tokio::test]
+    async fn the_undo_restores_a_socket_that_systemctl_disables_with_its_service() {
+        for socket in ["enabled", "disabled"] {
+            let fixture = host(&["disabled", "enabled", "disabled"], &[socket, "disabled", socket]);
+            let cx = fixture.step(&[("name", Value::Text("iscsid".into())), ("enabled", Value::Bool(true))]);
+            let Ok(Check::Needs { undo_state, .. }) = EnsureService.check(&cx).await else { panic!() };
+
+            EnsureService.undo(&cx, &undo_state).await.unwrap();
+
+            assert_eq!(fixture.sent().contains("enable -- iscsid.socket"), socket == "enabled");
+        }
     }
 }
