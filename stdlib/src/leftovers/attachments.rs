@@ -1,17 +1,13 @@
 //! `begin attachment` and `end attachment`: record on the cluster that the `before` of an attachment has begun to change
 //! something, and that its `after` has not ended. The planner adds both steps.
 //!
-//! Each record is an annotation of one Lease. Each run has the rights for it, and it outlives a node. It contains no command,
-//! because the cluster must not decide what runs on this machine.
+//! Each record is an annotation of one Lease. It contains no command, because the cluster must not decide what runs on this machine.
 
-use k8s_openapi::api::coordination::v1::Lease;
-use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use serde::Serialize;
 
+use super::lease::{self, LEASE};
 use crate::host::hash;
 use crate::verb::*;
-
-const LEASE: &str = "kup-unfinished";
 
 /// The start of the key of each record.
 const PREFIX: &str = "kup.dev/after-";
@@ -51,29 +47,16 @@ impl Unfinished {
 
 /// Reads all records.
 pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<Unfinished>> {
-    let lease = api::find_in::<Lease>(&format!("read the lease {LEASE}"), kube, api::SYSTEM, LEASE).await?;
-    let annotations = lease.and_then(|lease| lease.metadata.annotations).unwrap_or_default();
+    let annotations = lease::annotations(kube).await?;
     let records = annotations.into_iter().filter(|(key, _)| key.starts_with(PREFIX));
     Ok(records.filter_map(|(_, text)| serde_json::from_str(&text).ok()).collect())
 }
 
-/// Adds or removes the record of a step. A merge patch changes only its key, so lanes do not disturb each other.
+/// Adds or removes the record of a step.
 async fn write(cx: &Context, is_unfinished: bool) -> Result<()> {
     let record = Unfinished::of(cx)?;
-    let leases = Api::<Lease>::namespaced(api::client(&cx.ports)?, api::SYSTEM);
-    let what = format!("write the lease {LEASE}");
     let text = is_unfinished.then(|| json!(record).to_string());
-    let patch = Patch::Merge(json!({ "metadata": { "annotations": { record.key(): text } } }));
-    let params = PatchParams::default();
-    if api::find(&what, leases.patch(LEASE, &params, &patch)).await?.is_some() || !is_unfinished {
-        return Ok(());
-    }
-
-    let metadata = ObjectMeta { name: Some(LEASE.to_string()), ..ObjectMeta::default() };
-    let empty = Lease { metadata, spec: None };
-    // Another lane can create it first.
-    api::unless(&[409], &what, leases.create(&PostParams::default(), &empty)).await?;
-    api::call(&what, leases.patch(LEASE, &params, &patch)).await.map(drop)
+    lease::annotate(&api::client(&cx.ports)?, &record.key(), text.as_deref()).await
 }
 
 /// Implements both verbs.

@@ -14,6 +14,7 @@
 
 mod attachments;
 mod in_api;
+mod lease;
 mod on_host;
 mod release;
 
