@@ -13,7 +13,7 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::node_command::for_node;
 use crate::program::{Expr, ExprKind, Func, Op, Set};
-use crate::value::{Batch, Minor, Secret, Type, Value, Version};
+use crate::value::{Batch, CHANGED, Minor, Secret, Type, Value, Version};
 
 pub use crate::given_value::{Data, parse_value, read_data};
 
@@ -38,6 +38,10 @@ pub trait Facts {
     fn hops(&self, to: &Version) -> Result<Vec<Value>, String>;
     /// Returns the result of a step in the plan, or `None` if there is no result yet.
     fn result(&self, _step: u32) -> Option<Value> {
+        None
+    }
+    /// Returns whether a step in the plan has changed something, or `None` if this is not known yet.
+    fn changed(&self, _step: u32) -> Option<bool> {
         None
     }
 }
@@ -66,6 +70,12 @@ pub fn eval(expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
     eval_ref(expr, env).map(Cow::into_owned)
 }
 
+/// Evaluates `.changed` of a step. This needs no result, so it also works for a command that did not run.
+fn changed(of: &Expr, field: &str, env: &Env<'_>) -> Option<bool> {
+    let ExprKind::Result(step, _) = of.kind else { return None };
+    if field == CHANGED { env.facts.changed(step) } else { None }
+}
+
 /// Evaluates an expression like [`eval`], but does not copy a value that exists already, such as an argument.
 pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Diagnostic> {
     let existing = |value: &'e Value| convert(Cow::Borrowed(value), &expr.ty, expr);
@@ -75,6 +85,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
         ExprKind::Param(id) => return existing(slot(env.params, *id, expr)?),
         ExprKind::Local(id) => return existing(slot(env.locals, *id, expr)?),
         ExprKind::Result(step, _) => env.facts.result(*step).ok_or_else(|| not_yet(expr))?,
+        ExprKind::Field(of, field) if let Some(changed) = changed(of, field, env) => Value::Bool(changed),
         ExprKind::Field(of, field) => match eval_ref(of, env)? {
             Cow::Borrowed(of) => return existing(of.get(field).ok_or_else(|| not_yet(expr))?),
             Cow::Owned(Value::Record(mut fields)) => {

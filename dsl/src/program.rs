@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::attachment::{Attachment, Point, Records};
-pub use self::expr::{Expr, ExprKind, Func, Set};
+pub use self::expr::{Expr, ExprKind, Func, Read, Set};
 pub use crate::ast::Op;
 use crate::law::Law;
 use crate::span::Span;
@@ -514,6 +514,20 @@ impl Task {
     /// Returns whether the task is implemented in Rust.
     pub(crate) fn is_native(&self) -> bool {
         matches!(self.body, TaskBody::Native)
+    }
+
+    /// Returns whether the result has `.changed`, whatever its type. A preparation has none, because later steps decide whether it runs.
+    pub(crate) fn reports_change(&self) -> bool {
+        let changes = !matches!(self.header.effect, Effect::Reads | Effect::Decides);
+        self.is_native() && changes && !self.header.prepares
+    }
+
+    /// Returns the type of the result that `let` names.
+    pub fn result(&self) -> Option<Type> {
+        match &self.header.gives {
+            None if self.reports_change() => Some(Type::change_report()),
+            gives => gives.clone(),
+        }
     }
 
     /// Returns the position of the parameter with this name, which is also its slot.

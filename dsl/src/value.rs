@@ -245,6 +245,11 @@ impl Type {
         }
     }
 
+    /// Returns `{ changed: bool }`, the result of a change that has no other result.
+    pub fn change_report() -> Type {
+        Type::Record(vec![(CHANGED.to_string(), Type::Bool)])
+    }
+
     /// Returns the result of a change that had no work, or was skipped. Only a result that counts what the step has done is
     /// known then. The field `changed` is true if an earlier attempt did the work, for example before kup was killed.
     pub fn implied_result(&self, changed: bool) -> Option<Value> {
@@ -253,7 +258,7 @@ impl Type {
             Type::Number => Some(Value::Number(0)),
             Type::Record(fields) => {
                 let field = |(name, ty): &(String, Type)| match (name.as_str(), ty) {
-                    ("changed", Type::Bool) => Some((name.clone(), Value::Bool(changed))),
+                    (CHANGED, Type::Bool) => Some((name.clone(), Value::Bool(changed))),
                     _ => Some((name.clone(), ty.implied_result(changed)?)),
                 };
                 Some(Value::Record(fields.iter().map(field).collect::<Option<_>>()?))
@@ -262,6 +267,9 @@ impl Type {
         }
     }
 }
+
+/// The field of a result that says whether its step has changed something.
+pub(crate) const CHANGED: &str = "changed";
 
 /// How many lanes can be out of service at the same time: one size, or several sizes that grow. The next size
 /// applies after the previous lanes have succeeded.

@@ -33,6 +33,19 @@ pub fn is_outside_of_node(undo_state: &Value) -> bool {
     matches!(undo_state, Value::Word(word) if word == OUTSIDE_OF_NODE)
 }
 
+const PENDING: &str = "pending_change";
+
+/// Returns the undo state of a step whose change an earlier run has made, without finishing the steps that depend on it. The step
+/// counts as changed, but has nothing to do or to undo.
+pub fn pending() -> Value {
+    Value::Word(PENDING.into())
+}
+
+/// Returns whether an undo state is that of [`pending`].
+pub fn is_pending(undo_state: &Value) -> bool {
+    matches!(undo_state, Value::Word(word) if word == PENDING)
+}
+
 /// The end of the work of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Returned {

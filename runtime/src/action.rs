@@ -240,6 +240,30 @@ pub trait BackgroundWork: Send + Sync {
     async fn is_running(&self, cx: &Context) -> Result<bool, Failure>;
 }
 
+/// A change on which other steps depend, such as a restart.
+#[derive(Clone, Copy)]
+pub struct PendingChange<'a> {
+    /// The run or the plan that asks.
+    pub session: &'a Session,
+    /// The changed host; `None` for an object or the local machine.
+    pub host: Option<&'a Node>,
+    /// Identifies the change across runs.
+    pub name: &'a str,
+}
+
+/// Stores pending changes where a later run finds them without the journal.
+#[async_trait]
+pub trait PendingChanges: Send + Sync {
+    /// Returns the ID of the run that has recorded the change, if any.
+    async fn run_of(&self, change: PendingChange<'_>) -> Result<Option<String>, Failure>;
+
+    /// Records the change for this run.
+    async fn add(&self, change: PendingChange<'_>) -> Result<(), Failure>;
+
+    /// Removes the record, if it exists.
+    async fn remove(&self, change: PendingChange<'_>) -> Result<(), Failure>;
+}
+
 /// Notifies other people of the work of a step before it starts.
 #[async_trait]
 pub trait Announcer: Send + Sync {
@@ -257,6 +281,7 @@ pub struct Actions {
     pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
     pub(crate) quarantine: Option<Arc<dyn Quarantine>>,
     pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
+    pub(crate) pending_changes: Option<Arc<dyn PendingChanges>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
     pub(crate) new_applications: Option<NewApplications>,
     pub(crate) new_node_tests: Option<NewNodeTests>,
@@ -294,6 +319,11 @@ impl Actions {
     /// Adds a [`BackgroundWork`]. Without one, an undo does not wait for such work.
     pub fn with_background_work(self, background_work: Arc<dyn BackgroundWork>) -> Actions {
         Actions { background_work: Some(background_work), ..self }
+    }
+
+    /// Adds [`PendingChanges`]. Without them, `.changed` only covers the changes of this run.
+    pub fn with_pending_changes(self, pending_changes: Arc<dyn PendingChanges>) -> Actions {
+        Actions { pending_changes: Some(pending_changes), ..self }
     }
 
     /// Adds an [`Announcer`].

@@ -7,28 +7,28 @@ use crate::support::Kup;
 const CLUSTER: &str = "version = \"v1.36.7\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 4\n";
 
 /// The events of one command.
-struct Run {
-    kup: Kup,
-    events: Vec<Value>,
+pub(super) struct Run {
+    pub(super) kup: Kup,
+    pub(super) events: Vec<Value>,
 }
 
 /// Returns the answer of the cluster to a command line. `more` has further fields.
-fn answer(line: &str, more: &str) -> String {
+pub(super) fn answer(line: &str, more: &str) -> String {
     format!("[[answer]]\nline = \"{line}\"\n{more}\n")
 }
 
 /// Returns the answers of a check that succeeds when the plan is made, and fails on w1 five minutes later.
-fn lost_on_w1(line: &str) -> String {
+pub(super) fn lost_on_w1(line: &str) -> String {
     answer(line, "") + &answer(line, "code = 1\nnode = \"w1\"\nafter = \"5m\"")
 }
 
 /// Returns a stage with one lane for each worker. Semicolons separate the steps.
-fn workers(options: &str, steps: &str) -> String {
+pub(super) fn workers(options: &str, steps: &str) -> String {
     format!("stage workers {{\neach node in workers {options} {{\n{}\n}}\n}}\n", steps.replace(';', "\n"))
 }
 
 /// A stage that changes something, and then takes ten minutes.
-const SLOW: &str = "stage slow {\nrun command \"true\" on=local\nsoak 10m\n}\n";
+pub(super) const SLOW: &str = "stage slow {\nrun command \"true\" on=local\nsoak 10m\n}\n";
 
 fn book(stages: &str, answers: &str) -> Kup {
     Kup::new()
@@ -37,13 +37,13 @@ fn book(stages: &str, answers: &str) -> Kup {
 }
 
 #[track_caller]
-fn enter(kup: Kup, command: &str, exit: i32) -> Run {
+pub(super) fn enter(kup: Kup, command: &str, exit: i32) -> Run {
     let events = kup.run(&format!("{command} --json")).exits(exit).json();
     Run { kup, events }
 }
 
 #[track_caller]
-fn run(stages: &str, answers: &str, exit: i32) -> Run {
+pub(super) fn run(stages: &str, answers: &str, exit: i32) -> Run {
     enter(book(stages, answers), "run p.kup --sim c.toml --yes", exit)
 }
 

@@ -2,4 +2,5 @@
 
 mod examples;
 mod generator;
+mod on_change;
 mod random;

@@ -8,7 +8,7 @@ use crate::program::{Expr, ExprKind, Func, Op, Set};
 use crate::quantity::quantity;
 use crate::scope::Scope;
 use crate::span::Span;
-use crate::value::{Batch, BatchSize, LOCAL, Type, Value};
+use crate::value::{Batch, BatchSize, CHANGED, LOCAL, Type, Value};
 use crate::vocabulary::{CONSTANTS, Function, LATER_FACTS, fact, fact_names, function_names, is_taken};
 use crate::written::Release;
 
@@ -33,6 +33,8 @@ pub(super) struct Frame<'a> {
     pub(super) slots: u32,
     /// The slots of results, which are known only during the run.
     pub(super) results: std::collections::BTreeSet<u32>,
+    /// Those of them that have `.changed` in addition to their value.
+    pub(super) changes: std::collections::BTreeSet<u32>,
     /// The meaning of `here`.
     pub(super) here: Here,
     /// Whether the expression is in the condition of a `where`.
@@ -167,6 +169,9 @@ impl<'a> Checker<'a> {
     fn fact(&mut self, frame: &Frame<'a>, of: &ast::Expr, name: Span, span: Span) -> Checked {
         let of = self.expr(frame, of, None)?;
         let text = self.text(name);
+        if text == CHANGED && matches!(of.kind, ExprKind::Local(slot) if frame.changes.contains(&slot)) {
+            return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty: Type::Bool, span });
+        }
         if let Type::Record(fields) = of.ty.bare() {
             let ty = self.field(fields, name)?;
             return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });

@@ -36,11 +36,15 @@ impl<'a> Checker<'a> {
             return Some(around.around_step(step));
         }
         let task = &self.tasks[step.task.0 as usize];
-        let Some(ty) = task.header.gives.clone() else {
+        let Some(ty) = task.result() else {
             self.found.push(Problem::NoResult(&task.name).at(written.span));
             self.broken_names.insert(text);
             return Some(around.around_step(step));
         };
+
+        if task.reports_change() && ty != Type::change_report() {
+            frame.changes.insert(frame.slots);
+        }
 
         if is_taken(text) {
             self.report(Problem::ReservedName(text), name);

@@ -138,7 +138,7 @@ impl Analysis {
         }
         self.verbs(list, "", |task| match block {
             BlockKind::Scope | BlockKind::Steps | BlockKind::Test => may_be_step(task),
-            BlockKind::Result => task.header.gives.is_some(),
+            BlockKind::Result => task.result().is_some(),
             BlockKind::Policy => false,
             BlockKind::Hook => {
                 task.header.effect == Effect::Reads && !matches!(task.body, TaskBody::Steps { .. })

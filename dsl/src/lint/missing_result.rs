@@ -1,10 +1,10 @@
 //! K1023: the result of a command that `unless=` can skip. A step that uses a missing result fails.
 
 use crate::messages::Problem;
-use crate::program::{ExprKind, Kind, Policy, Step, Task};
+use crate::program::{Block, Expr, ExprKind, Kind, Read, Step, Task};
 use crate::value::Value;
 
-use super::visit::{bodies, used_slots};
+use super::visit::bodies;
 use super::{Found, Subject};
 
 pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
@@ -13,12 +13,19 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
         for step in body.steps() {
             if let Some(result) = &step.result
                 && has_unless(step, &program.tasks[step.task.0 as usize])
-                && used_slots(&Policy::default(), body, gives).contains(&result.slot)
+                && reads_value(body, gives, result.slot)
             {
                 found.push(Problem::MissingResult(&result.name).at(result.span));
             }
         }
     }
+}
+
+/// `.changed` does not count, because it is never missing.
+fn reads_value(body: &Block, gives: Option<&Expr>, slot: u32) -> bool {
+    let mut parts = Vec::from_iter(gives);
+    body.add_expressions(None, &mut parts);
+    parts.iter().any(|part| part.variables().contains(&(&ExprKind::Local(slot), Read::Value)))
 }
 
 fn has_unless(step: &Step, verb: &Task) -> bool {

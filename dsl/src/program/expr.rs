@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ast::Op;
 use crate::span::Span;
-use crate::value::{Type, Value};
+use crate::value::{CHANGED, Type, Value};
 
 /// An expression with its type.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -17,7 +17,32 @@ pub struct Expr {
     pub span: Span,
 }
 
+/// What an expression reads of a variable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Read {
+    /// Only `.changed`.
+    Changed,
+    /// The whole value, or another field.
+    Value,
+}
+
 impl Expr {
+    /// Returns each use of a local or of a result.
+    pub fn variables(&self) -> Vec<(&ExprKind, Read)> {
+        let mut variables = Vec::new();
+        let mut read = Read::Value;
+        self.any(&mut |part| {
+            if matches!(part.kind, ExprKind::Local(_) | ExprKind::Result(..)) {
+                variables.push((&part.kind, read));
+            }
+            // The operand of a field is the next part.
+            let is_changed = matches!(&part.kind, ExprKind::Field(_, field) if field == CHANGED);
+            read = if is_changed { Read::Changed } else { Read::Value };
+            false
+        });
+        variables
+    }
+
     /// Returns the slots of the frame that the expression reads, each with its position in the source.
     pub(crate) fn slots(&self) -> Vec<(u32, Span)> {
         let mut slots = Vec::new();

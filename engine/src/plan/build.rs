@@ -28,7 +28,7 @@ use super::node_tests::Untested;
 use super::policies::{self, Policies};
 use super::{
     Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, effective_undo, expand, hooks,
-    node_settings, pools, stale_facts,
+    node_settings, pools, stale_facts, triggers,
 };
 use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
@@ -74,6 +74,7 @@ fn expand_all(
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
     effective_undo::pass(&mut draft.plan); // the restarts and drains of a rollback
+    triggers::pass(&mut draft.plan); // the changes on which a restart depends
     draft.sum_up_effects();
 
     let partial_sets = draft.effects.partial_sets(program);

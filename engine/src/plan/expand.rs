@@ -459,7 +459,7 @@ impl<'p> Draft<'p> {
             }
             None => return None,
         };
-        let ty = self.task(call).header.gives.clone()?;
+        let ty = self.task(call).result()?;
         Some(Expr { kind: ExprKind::Result(id.0, name.to_string()), ty, span: call.span })
     }
 

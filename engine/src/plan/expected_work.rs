@@ -2,6 +2,7 @@
 //! that prepare one. The run probes each step again when its turn comes.
 
 mod attached;
+mod on_change;
 mod order;
 mod preparations;
 mod reopened;
@@ -13,6 +14,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use dsl::program::{Effect, Kind};
 
 use self::attached::Blocks;
+use self::on_change::OnChange;
 use self::order::{Order, Sweep, number};
 use self::reopened::Places;
 pub(crate) use self::unplanned::unplanned_steps;
@@ -59,7 +61,8 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     }
     expectation.blocks.note_unfinished(&usable);
     let purposes = expectation.purposes();
-    let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
+    mark_idle(&mut branches, &expectation, &purposes);
+    let in_plan: Vec<bool> = branches.iter().map(InBranch::may_run).collect();
     let blocks = &expectation.blocks;
     let counts = blocks.settle(&in_plan, |counts| expectation.wanted_with_reopened(counts, &purposes).0);
     let (wanted, is_any_reopened) = expectation.wanted_with_reopened(&counts, &purposes);
@@ -149,6 +152,27 @@ fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) 
     (later, too_early)
 }
 
+/// Marks the branches that wait for a change which the plan does not expect. One branch can trigger another.
+fn mark_idle(branches: &mut [InBranch], expectation: &Expectation<'_>, purposes: &[bool]) {
+    let on_change = OnChange::of(expectation.plan);
+    let wanted_of = |counts: &[bool]| expectation.wanted_with_reopened(counts, purposes).0;
+    let mut idle = on_change.idle(&vec![false; branches.len()]);
+    while idle.contains(&true) {
+        let may_run: Vec<bool> =
+            branches.iter().zip(&idle).map(|(branch, is_idle)| branch.may_run() && !is_idle).collect();
+        let wanted = wanted_of(&expectation.blocks.settle(&may_run, wanted_of));
+        if on_change.wake(&mut idle, &wanted).is_empty() {
+            break;
+        }
+    }
+
+    for (branch, is_idle) in branches.iter_mut().zip(idle) {
+        if is_idle && branch.may_run() {
+            *branch = InBranch::Unused(on_change::IDLE);
+        }
+    }
+}
+
 /// Records why the steps of attached blocks do not run.
 fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool], counts: &[bool]) {
     for (block, steps) in blocks.all() {
@@ -190,11 +214,15 @@ enum InBranch {
     Undecided,
     /// The step is skipped, for this reason.
     Skipped(String),
-    /// The step is attached to steps without work.
+    /// The step is attached to steps without work, or depends on their change.
     Unused(&'static str),
 }
 
 impl InBranch {
+    fn may_run(&self) -> bool {
+        matches!(self, InBranch::Runs | InBranch::Undecided)
+    }
+
     fn of(plan: &Plan, step: &Step) -> InBranch {
         // The inventory can already show that a step is not needed.
         if let Work::NotNeeded(why) = &step.work {

@@ -37,6 +37,7 @@ mod show;
 mod spare_places;
 mod stale_facts;
 mod step;
+mod triggers;
 mod undo;
 mod way_back;
 
@@ -75,6 +76,7 @@ pub(crate) use self::question::eval_with_results;
 pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps};
 pub use self::step::{Step, Undo, UndoStep, Work};
+pub use self::triggers::Trigger;
 pub use self::undo::UndoClaims;
 
 /// The id of a step: its index in [`Plan::steps`].
@@ -154,6 +156,9 @@ pub struct Plan {
     /// The number of failed lanes that take no place in the batch of an `each`, where it is not 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spare: Vec<(ScopeId, usize)>,
+    /// The changes on which other changes depend, in the order of their steps. Empty in plans of kup 0.6.0 and older.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub triggers: Vec<Trigger>,
     /// The drains for which the playbook itself writes `emptydir=refuse`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing_drains: BTreeSet<StepId>,

@@ -27,24 +27,29 @@ pub struct Question {
 impl Question {
     /// Returns the answer for the results of the steps.
     pub fn answer(&self, results: &[Value]) -> Result<bool, Failure> {
-        let answer = eval_with_results(&self.answer, |step| results.get(step as usize).cloned())?;
+        let answer = eval_with_results(&self.answer, |step| results.get(step as usize).cloned(), |_| None)?;
         Ok(answer == Value::Bool(true))
     }
 }
 
-/// Evaluates an expression during a run. `result` returns the result of a step.
+/// Evaluates an expression during a run. `result` returns the result of a step, and `changed` whether it has changed something.
 pub(crate) fn eval_with_results(
     expr: &Expr,
     result: impl Fn(u32) -> Option<Value>,
+    changed: impl Fn(u32) -> Option<bool>,
 ) -> Result<Value, Failure> {
-    let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts: &Results(result) };
+    let facts = Results { result, changed };
+    let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts: &facts };
     eval(expr, &env).map_err(|wrong| Failure::last(wrong.message))
 }
 
-/// The facts that are available during a run: only the results of steps. The function returns the result of a step.
-struct Results<F>(F);
+/// The facts that are available during a run: only the results of steps.
+struct Results<R, C> {
+    result: R,
+    changed: C,
+}
 
-impl<F: Fn(u32) -> Option<Value>> Facts for Results<F> {
+impl<R: Fn(u32) -> Option<Value>, C: Fn(u32) -> Option<bool>> Facts for Results<R, C> {
     fn set(&self, _: Set) -> Vec<String> {
         Vec::new()
     }
@@ -62,7 +67,11 @@ impl<F: Fn(u32) -> Option<Value>> Facts for Results<F> {
     }
 
     fn result(&self, step: u32) -> Option<Value> {
-        (self.0)(step)
+        (self.result)(step)
+    }
+
+    fn changed(&self, step: u32) -> Option<bool> {
+        (self.changed)(step)
     }
 }
 

@@ -151,6 +151,11 @@ impl Step {
         matches!(self.kind, Kind::Command | Kind::File | Kind::Setup)
     }
 
+    /// Returns the namespace and the object that the step changes instead of its Node, if they are known before the run.
+    pub(crate) fn named_object(&self) -> Option<String> {
+        Some(format!("{}/{}", self.args.get("namespace")?, self.args.get("of")?.as_text()?))
+    }
+
     /// Returns the path of the file that the step writes, if it is known before the run.
     pub(crate) fn written_file(&self) -> Option<&str> {
         match self.args.get("path") {

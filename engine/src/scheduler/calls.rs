@@ -9,6 +9,7 @@ use dsl::value::Value;
 use indexmap::IndexMap;
 
 use super::{Operation, Scheduler, StepState};
+use crate::check;
 use crate::plan::{Branch, StepId, Undo, eval_with_results};
 use crate::problem::Failure;
 use crate::shell_template::ShellTemplate;
@@ -160,13 +161,14 @@ impl Scheduler {
     fn value(&self, expr: &Expr) -> Result<Value, Failure> {
         // Only a result that the expression really reads is missing.
         let missing = Cell::new(None);
-        let value = eval_with_results(expr, |step| {
+        let result_of = |step: u32| {
             let result = self.result(step);
             if result.is_none() {
                 missing.set(self.plan.steps.get(step as usize));
             }
             result
-        });
+        };
+        let value = eval_with_results(expr, result_of, |step| self.changed_result(StepId(step)));
 
         value.map_err(|failure| match missing.get() {
             Some(source) => Failure::last(format!("`{}` has no result, because it did not run", source.key))
@@ -175,10 +177,23 @@ impl Scheduler {
         })
     }
 
+    /// Returns `.changed` of a step, or `None` if it has not ended.
+    fn changed_result(&self, id: StepId) -> Option<bool> {
+        let record = self.state.steps.get(id.0 as usize)?;
+        match record.state {
+            StepState::Done | StepState::Skipped => Some(record.changed),
+            StepState::Undoing | StepState::Undone | StepState::UndoFailed => Some(true),
+            _ => None,
+        }
+    }
+
     fn result(&self, step: u32) -> Option<Value> {
         let source = self.plan.steps.get(step as usize)?;
         let gives = source.gives.as_ref()?;
         let record = self.state.step(StepId(step));
+        if record.undo_state.as_ref().is_some_and(check::is_pending) {
+            return gives.implied_result(true);
+        }
         match record.state {
             StepState::Done | StepState::Skipped if record.value.is_none() && source.can_change() => {
                 gives.implied_result(record.changed)

@@ -9,8 +9,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dsl::value::Value;
-use engine::check::Returned;
+use dsl::value::{Type, Value};
+use engine::check::{Returned, is_pending};
 use engine::problem::{Awaited, Reason, culprit::LastingProblem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -71,7 +71,7 @@ pub(super) struct Executor {
     pub(super) actions: Actions,
     pub(super) session: Arc<Session>,
     /// The nodes of the inventory. All steps of a node share one value.
-    nodes: HashMap<String, Arc<Node>>,
+    pub(super) nodes: HashMap<String, Arc<Node>>,
     /// The control plane nodes and the hosts of etcd.
     servers: Vec<String>,
     /// Those of them that the run has removed, and the session without them.
@@ -272,6 +272,7 @@ impl Executor {
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
                         self.undo(step, attempt, calls, &before, drain, is_drained).await?;
+                        self.clear_undone_change(step).await;
                         if awaits_server {
                             self.await_server(step, attempt).await?;
                         }
@@ -367,6 +368,9 @@ impl Executor {
             }
             None => self.check_with_pods(job, claimed).await,
         };
+        if let Ok(found) = check {
+            check = Ok(self.with_pending_change(step, found).await);
+        }
         if let (Ok(found), Some(cx)) = (&check, test_context) {
             let tested = match found {
                 Check::Needs { .. } => Box::pin(self.test_before_change(step, attempt, &cx)).await,
@@ -401,7 +405,12 @@ impl Executor {
 
     /// Starts the work of an attempt. The scheduler continues with `Follow` once its handle is on disk.
     async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, before: Value) {
+        if is_pending(&before) {
+            return self.send(Input::Done(step, attempt, Value::None.into()));
+        }
+
         let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
+        self.record_pending_change(step).await;
         self.announce(step).await;
 
         let has_soaked = self.node_tests.as_ref().is_some_and(|tests| tests.has_soaked(step));
@@ -502,6 +511,10 @@ impl Executor {
         let what = self.plan.step(step);
         let value = &returned.value;
         match &what.gives {
+            Some(ty) if *ty == Type::change_report() => {
+                returned.value = ty.implied_result(true).unwrap_or(Value::None);
+                Input::Done(step, attempt, returned)
+            }
             Some(ty) if !ty.holds(value) => {
                 let text =
                     format!("a bug in kup: `{}` returned `{value}`, which is not a `{ty}`", what.action);
@@ -625,6 +638,7 @@ impl Executor {
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
         let job = self.before_run(id)?;
         let check = self.warnings.clone().collect(id, job.check()).await?;
+        let check = self.warnings.clone().collect(id, self.with_pending_change(id, check)).await;
         Ok(self.with_warnings(id, check))
     }
 

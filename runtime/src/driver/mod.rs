@@ -20,6 +20,7 @@ mod downloads;
 mod executor;
 mod hook;
 mod node_tests;
+mod pending_changes;
 mod previews;
 mod probe;
 mod question;
@@ -111,6 +112,7 @@ pub async fn drive(
     loop {
         let is_full = driver.collect_round().await?;
         driver.record()?;
+        driver.clear_settled_changes();
         driver.start_operations();
 
         if let Some(outcome) = driver.outcome {
@@ -146,6 +148,8 @@ struct Driver<'a> {
     events: Vec<(u64, Event)>,
     /// The operations that wait until these events are on disk.
     operations: Vec<Operation>,
+    /// The steps whose change is recorded as pending.
+    pending_changes: Vec<StepId>,
     /// Set when the end of the run is on disk.
     outcome: Option<Outcome>,
 }
@@ -193,6 +197,7 @@ impl<'a> Driver<'a> {
 
         let mut windows = Windows::of(scheduler.plan());
         windows.tell(scheduler, millis(time.elapsed()), time.clock.wall());
+        let pending_changes = pending_changes::of_journal(scheduler, journal.last_at());
         Driver {
             scheduler,
             journal,
@@ -209,6 +214,7 @@ impl<'a> Driver<'a> {
             windows,
             events: Vec::new(),
             operations: Vec::new(),
+            pending_changes,
             outcome: None,
         }
     }
@@ -300,6 +306,11 @@ impl<'a> Driver<'a> {
                 applications.note(&event);
             }
             (self.sink)(at, &event);
+            if let Event::StepDone { step, changed: true, .. } = event
+                && self.executor.plan.trigger(step).is_some()
+            {
+                self.pending_changes.push(step);
+            }
             if let Event::RunFinished { outcome } = event {
                 self.outcome = Some(outcome);
             }

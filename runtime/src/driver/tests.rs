@@ -212,6 +212,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         shortened: Default::default(),
         unmatched: vec![],
         spare: Vec::new(),
+        triggers: Vec::new(),
         refusing_drains: Default::default(),
         eaches_with_batch_setting: Vec::new(),
         reads_host_facts: false,

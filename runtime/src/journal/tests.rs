@@ -131,6 +131,7 @@ pub(crate) fn plan() -> Plan {
         shortened: Default::default(),
         unmatched: vec![],
         spare: Vec::new(),
+        triggers: Vec::new(),
         refusing_drains: Default::default(),
         eaches_with_batch_setting: Vec::new(),
         reads_host_facts: false,

@@ -43,9 +43,7 @@ impl Action for WriteFile {
         let content = content(cx, Secrets::Revealed).await?;
         let old = file.attributes().await?;
         replace_file::replace(cx, &file, old.is_some(), &content, mode(cx, old.as_ref())?).await?;
-        // Events show the result, so there is one only if a later step uses it.
-        let changed = record([("changed", Value::Bool(true))]);
-        Ok(Progress::Done(if cx.gives { changed } else { Value::Text(String::new()) }))
+        Ok(Progress::Done(Value::Text(String::new())))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {

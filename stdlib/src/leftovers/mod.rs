@@ -16,6 +16,7 @@ mod attachments;
 mod in_api;
 mod lease;
 mod on_host;
+pub(crate) mod pending_changes;
 mod release;
 
 use std::fmt;

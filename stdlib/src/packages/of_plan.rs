@@ -168,9 +168,15 @@ async fn first_finding(
             return Some((request.id, false, nameless(text)));
         }
         let name = if let Refusal::Missing(name) = &refusal { name } else { request.names.first()? };
-        return Some((request.id, !plan.step(request.id).maybe, PACKAGE.at(name, message).with_hint(hint)));
+        return Some((request.id, is_expected(plan, request.id), PACKAGE.at(name, message).with_hint(hint)));
     }
     None
+}
+
+/// Returns whether a step is unconditional, or depends on a change that the plan has found.
+fn is_expected(plan: &Plan, id: StepId) -> bool {
+    let mut triggers = plan.triggers.iter().filter(|trigger| trigger.dependents.contains(&id));
+    !plan.step(id).maybe || triggers.any(|trigger| plan.step(trigger.source).changes())
 }
 
 impl Request {

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use dsl::program::Kind;
+use dsl::value::Value;
 
 use super::order::{Order, Sweep, number};
 use crate::plan::{Plan, Step, StepId};
@@ -85,6 +86,8 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
             .chain(step.written_file().map(|path| Place::File(host, path)))
             .collect(),
         Kind::Setup => vec![Place::Host(host)],
+        // The work on another node does not change the labels of this one, and must not cause its drain.
+        Kind::Object if step.args.get("of") == Some(&Value::None) => vec![Place::Host(host)],
         Kind::Object => vec![Place::Anything],
         Kind::Ordinary
         | Kind::Restart

@@ -1,6 +1,6 @@
 //! Finds the other steps that get work during a run, when a step has work although the plan expected none.
 
-use super::{Expectation, Order, stands_alone};
+use super::{Expectation, OnChange, Order, stands_alone};
 use crate::plan::{Plan, StepId, Work};
 
 /// Returns the steps that get work because the probe of `found` has found some, in the order in which they run: its
@@ -18,15 +18,19 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     // steps join them later, if their points get work.
     let is_planned = |id: StepId| plan.step(id).work.is_wanted();
     let is_open = |id: StepId| matches!(plan.step(id).work, Work::Done(_) | Work::Unused(_)) && can_run(id);
-    let open: Vec<bool> = plan.ids().map(is_open).collect();
+    let on_change = OnChange::of(plan);
+    let planned: Vec<bool> = plan.ids().map(is_planned).collect();
+    let mut idle = on_change.idle(&planned);
+    let mut open: Vec<bool> = plan.ids().map(|id| is_open(id) && !idle[id.0 as usize]).collect();
     let mut counts = expectation.blocks.without_attached(&open);
     counts[at] = true;
 
     // A probe cannot decide about a preparation. It has work only if a planned step uses it, or if it is a purpose of
     // the playbook.
+    let purposes = expectation.purposes();
     if plan.step(found).prepares {
         let mut wanted: Vec<bool> = plan.ids().map(|id| is_planned(id) && can_run(id)).collect();
-        expectation.prepare(&counts, &expectation.purposes(), &mut wanted);
+        expectation.prepare(&counts, &purposes, &mut wanted);
         if !wanted[at] {
             return Vec::new();
         }
@@ -35,11 +39,20 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     // Begin with `found` alone: the steps that had work in the plan have their preparations and followers already.
     let mut wanted = vec![false; plan.steps.len()];
     wanted[at] = true;
-    // Add preparations and followers, then the steps attached to them, until nothing is new.
+    // Add preparations and followers, then the branches that they trigger and the steps attached to them, until nothing is new.
     loop {
         let no_purposes = vec![false; plan.steps.len()];
         expectation.complete(&counts, &no_purposes, &mut wanted);
-        if !add_attached(&expectation, found, &open, (&mut counts, &mut wanted)) {
+
+        let has_work: Vec<bool> = planned.iter().zip(&wanted).map(|(old, new)| *old || *new).collect();
+        let woken = on_change.wake(&mut idle, &has_work);
+        for i in woken.iter().copied().filter(|i| is_open(StepId(*i as u32))) {
+            open[i] = true;
+            counts[i] = !expectation.blocks.is_attached[i];
+            wanted[i] = counts[i] && (stands_alone(&plan.steps[i]) || purposes[i]);
+        }
+
+        if woken.is_empty() && !add_attached(&expectation, found, &open, (&mut counts, &mut wanted)) {
             return order.steps.iter().copied().filter(|id| wanted[id.0 as usize]).collect();
         }
     }

@@ -235,6 +235,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
             spare: Vec::new(),
+            triggers: Vec::new(),
             refusing_drains: Default::default(),
             eaches_with_batch_setting: Vec::new(),
             reads_host_facts: false,

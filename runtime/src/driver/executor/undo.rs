@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use dsl::value::Value;
+use engine::check::is_pending;
 use engine::problem::{Advice, Awaited, Reason, Remedy};
 
 use crate::action::Check;
@@ -61,6 +62,7 @@ impl Executor {
         }
 
         match &what.undo {
+            _ if is_pending(before) => Ok(()),
             Undo::Nothing => Ok(()),
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
             Undo::Itself => {

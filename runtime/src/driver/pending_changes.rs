@@ -1,0 +1,117 @@
+//! A run can end between an edit and its restart, and the next run would find nothing to edit. So the cluster records such a
+//! change before it starts, and until the steps that depend on it have ended. A later run counts it as its own change.
+
+use dsl::program::Effect;
+use engine::check;
+use engine::plan::StepId;
+use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
+
+use super::executor::Executor;
+use super::{Driver, within};
+use crate::action::{Check, PendingChange, PendingChanges};
+use crate::failed_read::{OrLog, retried};
+use crate::step_warnings::warn_in_step;
+
+impl Executor {
+    /// Returns the record for a step, if other steps depend on its change.
+    fn pending_change(&self, id: StepId) -> Option<(&dyn PendingChanges, PendingChange<'_>)> {
+        let name = &self.plan.trigger(id)?.name;
+        let step = self.plan.step(id);
+        let host = match &step.node {
+            Some(node) if step.effect != Effect::ChangesCluster => Some(&**self.nodes.get(node)?),
+            _ => None,
+        };
+        Some((self.actions.pending_changes.as_deref()?, PendingChange { session: &self.session, host, name }))
+    }
+
+    /// Gives work to a step that is done, if another run has left its change pending.
+    pub(super) async fn with_pending_change(&self, id: StepId, found: Check) -> Check {
+        let (Check::Done(_), Some((records, change))) = (&found, self.pending_change(id)) else {
+            return found;
+        };
+
+        let read = || async move { records.run_of(change).await };
+        match Box::pin(retried(&self.session.ports, read)).await {
+            Ok(Some(run)) if run != self.session.run_id => Check::Needs {
+                current: "changed by an unfinished run".to_string(),
+                desired: "in effect".to_string(),
+                undo_state: check::pending(),
+            },
+            Ok(_) => found,
+            Err(failure) => {
+                let cause = failure.message;
+                warn_in_step(format!("cannot check whether an earlier run left a restart pending: {cause}"));
+                found
+            }
+        }
+    }
+
+    /// Records a change before it starts. A failure only warns, because the change may repair the disk or the API.
+    pub(super) async fn record_pending_change(&self, id: StepId) {
+        let Some((records, change)) = self.pending_change(id) else { return };
+
+        // The record of an earlier run must outlast a rollback of this one.
+        let record = || async move {
+            if records.run_of(change).await?.is_none() { records.add(change).await } else { Ok(()) }
+        };
+        if let Err(failure) = Box::pin(retried(&self.session.ports, record)).await {
+            let cause = failure.message;
+            warn_in_step(format!("cannot record this change, so resume this run if it stops: {cause}"));
+        }
+    }
+
+    /// Removes the record of a change that this run has made and undone.
+    pub(super) async fn clear_undone_change(&self, id: StepId) {
+        let Some((records, change)) = self.pending_change(id) else { return };
+        if records.run_of(change).await.or_log().flatten().as_ref() == Some(&self.session.run_id) {
+            records.remove(change).await.or_log();
+        }
+    }
+
+    /// Removes a record. If this fails, the next plan shows a needless restart.
+    async fn clear_pending_change(&self, id: StepId) {
+        let Some((records, change)) = self.pending_change(id) else { return };
+
+        // After a change outside of the lanes, the excluded nodes still need their restart.
+        let plan = &self.plan;
+        let mut dependents = plan.trigger(id).map_or(&[][..], |trigger| trigger.dependents.as_slice()).iter();
+        let is_for_all_nodes =
+            plan.subject(id).is_none() && dependents.any(|step| plan.subject(*step).is_some());
+        if is_for_all_nodes && !self.session.inventory.excluded.is_empty() {
+            return;
+        }
+
+        retried(&self.session.ports, || async move { records.remove(change).await }).await.or_log();
+    }
+}
+
+impl Driver<'_> {
+    /// Starts to remove the records of the changes that have taken effect.
+    pub(super) fn clear_settled_changes(&mut self) {
+        for source in std::mem::take(&mut self.pending_changes) {
+            if self.scheduler.settled_at(source).is_none() {
+                self.pending_changes.push(source);
+                continue;
+            }
+
+            let executor = self.executor.clone();
+            self.tasks.cleaning.spawn(async move {
+                let clock = &*executor.session.ports.clock;
+                within(clock, CLEANUP_TIMEOUT, executor.clear_pending_change(source)).await;
+            });
+        }
+    }
+}
+
+/// Returns the changes whose records a previous process may have left. Its journal ends at the time `end`.
+pub(super) fn of_journal(scheduler: &Scheduler, end: u64) -> Vec<StepId> {
+    let mut sources = Vec::new();
+    for trigger in &scheduler.plan().triggers {
+        let is_cleared =
+            scheduler.settled_at(trigger.source).is_some_and(|at| end.saturating_sub(at) > CLEANUP_TIMEOUT);
+        if scheduler.state().step(trigger.source).changed && !is_cleared {
+            sources.push(trigger.source);
+        }
+    }
+    sources
+}

@@ -1,0 +1,161 @@
+//! Restarts that depend on `.changed`: in a second run, and after a run that has ended between an edit and its restart.
+
+use std::time::Duration;
+
+use dsl::source::{LoadError, Loader};
+use engine::event::Outcome;
+use engine::scheduler::Input;
+use runtime::journal::Store;
+
+use super::examples::{Run, SLOW, answer, enter, lost_on_w1, run, workers};
+use crate::support::side_by_side;
+use crate::support::simulation::{Job, Point, Repository, SimulatedRun, ann};
+
+const FILE: &str = r#"write file "/etc/app.conf" text="a""#;
+const LABEL: &str = r#"ensure label "example.com/app" "a""#;
+
+/// Starts a new run on the cluster as the last run has left it.
+fn next_run(last: Run, stages: &str, exit: i32) -> Run {
+    let id = last.kup.run("status --json").json().remove(0)["run"].as_str().unwrap().to_string();
+    let kup = last.kup.with("p.kup", format!("playbook \"p\"\n{stages}"));
+    enter(kup, &format!("run p.kup --sim run:{id} --yes"), exit)
+}
+
+fn changes(run: &Run) -> Vec<&str> {
+    let changed = run.events.iter().filter(|event| event["changed"] == true);
+    changed.filter_map(|event| event["step"].as_str()).collect()
+}
+
+fn reboot_after(edit: &str) -> String {
+    format!("drain; let edit = {edit}; when edit.changed {{ reboot always=true }}; uncordon")
+}
+
+#[test]
+fn each_kind_of_change_triggers_its_reboot_only_once() {
+    for edit in [
+        FILE,
+        LABEL,
+        r#"ensure line "/etc/app.conf" "a""#,
+        r#"ensure packages "app""#,
+        r#"ensure service "app" enabled=false"#,
+        r#"run command "touch /etc/done" unless="test -e /etc/done""#,
+    ] {
+        let stages = workers(r#"where name == "w1""#, &reboot_after(edit));
+        let first = run(&stages, "", 0);
+        assert!(changes(&first).contains(&"workers/w1/reboot"), "{edit}");
+        assert_eq!(changes(&next_run(first, &stages, 0)), [""; 0], "{edit}");
+    }
+}
+
+#[test]
+fn a_node_with_nothing_to_change_is_not_drained_after_another_one() {
+    let steps = reboot_after(&format!("{FILE}; {LABEL}"));
+    let first = run(&workers(r#"where name != "w1""#, &steps), "", 0);
+
+    let second = next_run(first, &workers("", &steps), 0);
+
+    assert!(changes(&second).contains(&"workers/w1/reboot"));
+    assert!(changes(&second).iter().all(|step| step.starts_with("workers/w1/")), "{:?}", changes(&second));
+}
+
+#[test]
+fn a_change_that_the_plan_did_not_show_gets_its_drain_and_its_reboot() {
+    let edit = r#"run command "configure" unless="is-configured""#;
+    let inside = format!("let edit = {edit}; when edit.changed {{; drain; reboot always=true; uncordon; }}");
+    for (steps, wanted) in [
+        (reboot_after(edit), ["drain", "run-command", "reboot", "uncordon"]),
+        (inside, ["run-command", "drain", "reboot", "uncordon"]),
+    ] {
+        let ran = run(&format!("{SLOW}{}", workers("", &steps)), &lost_on_w1("is-configured"), 0);
+        assert_eq!(changes(&ran)[1..], wanted.map(|step| format!("workers/w1/{step}")));
+    }
+}
+
+#[test]
+fn the_else_branch_runs_without_a_change() {
+    let steps = r#"let edit = run command "configure" unless="is-configured"
+                   when edit.changed { restart service "app" } else { ensure packages "app" }"#;
+    let ran = run(&workers(r#"where name == "w1""#, steps), &answer("is-configured", ""), 0);
+    assert_eq!(changes(&ran), ["workers/w1/ensure-packages"]);
+}
+
+/// Returns a stage for w1 with some steps between an edit and its restart.
+fn restart_after(edit: &str, between: &str) -> String {
+    let steps = format!(r#"let edit = {edit}; {between}; when edit.changed {{ restart service "app" }}"#);
+    workers(r#"where name == "w1""#, &steps)
+}
+
+const FAILS: &str = r#"read command "cat /missing""#;
+
+#[test]
+fn a_new_run_makes_up_for_the_restart_of_an_aborted_one() {
+    for edit in [FILE, LABEL] {
+        let aborted = run(&restart_after(edit, FAILS), "", 3);
+        aborted.kup.run("abort --why typo --yes").exits(0);
+
+        // A rollback neither undoes the edit of another run, nor forgets its restart.
+        let undone = next_run(aborted, &restart_after(edit, FAILS), 3);
+        undone.kup.run("rollback --yes").exits(0);
+
+        let corrected = next_run(undone, &restart_after(edit, ""), 0);
+        assert!(corrected.events.iter().any(|event| event.to_string().contains("by an unfinished run")));
+        assert!(changes(&corrected).contains(&"workers/w1/restart-service"), "{edit}");
+        assert_eq!(changes(&next_run(corrected, &restart_after(edit, ""), 0)), [""; 0], "{edit}");
+    }
+}
+
+#[test]
+fn an_undone_change_is_not_pending() {
+    let undone = run(&restart_after(LABEL, FAILS), "", 3);
+    undone.kup.run("rollback --yes").exits(0);
+
+    let as_before = restart_after(r#"ensure label "example.com/app" none"#, "");
+    assert_eq!(changes(&next_run(undone, &as_before, 0)), [""; 0]);
+}
+
+struct Playbook(String);
+
+impl Loader for Playbook {
+    fn load(&self, path: &str) -> Result<String, LoadError> {
+        if path == "p.kup" { Ok(format!("playbook \"p\"\n{}", self.0)) } else { Repository("").load(path) }
+    }
+}
+
+#[test]
+fn no_kill_loses_a_restart_with_or_without_the_journal() {
+    let shape = "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 1 }]\n";
+    let job = Job { playbook: "p", given: &[], shape };
+    let program = dsl::check("p.kup", &Playbook(restart_after(FILE, "")), stdlib::PRELUDE).program.unwrap();
+
+    let lost = side_by_side(&[true, false], |resumes| {
+        sim::runtime().block_on(async {
+            let mut lost = Vec::new();
+            for change in 1..100 {
+                let root = tempfile::tempdir().unwrap();
+                let store = Store::new(root.path());
+                let mut run = SimulatedRun::new(&job, &program).await;
+                let has_restarted = |run: &SimulatedRun| {
+                    run.changed(&store).iter().any(|key| key.ends_with("restart-service"))
+                };
+                run.begin(&store, Some(Point::Change(change))).await;
+                if has_restarted(&run) {
+                    break;
+                }
+
+                // The lock of the killed process expires.
+                run.ports.clock.sleep(Duration::from_secs(61)).await;
+                let outcome = if *resumes {
+                    run.resume(&store, &ann(), Input::StartRun { by: "ann".into(), why: String::new() }).await
+                } else {
+                    run = run.again(&job, &program).await;
+                    run.begin(&store, None).await.unwrap()
+                };
+                if outcome != Outcome::Done || !has_restarted(&run) {
+                    lost.push(format!("change {change}, resumes {resumes}: {outcome:?}"));
+                }
+            }
+            lost
+        })
+    });
+    assert!(lost.is_empty(), "{lost:#?}");
+}
