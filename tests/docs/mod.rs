@@ -242,6 +242,28 @@ fn documents() -> Vec<PathBuf> {
 }
 
 #[test]
+fn the_playbooks_in_the_readme_and_the_guide_change_nothing_in_a_second_run() {
+    for page in ["README.md", "docs/guides/write-a-playbook.md"] {
+        let mut playbooks = blocks_of(&repository().join(page));
+        playbooks.retain(|(_, language, _)| language == "kup");
+        assert!(!playbooks.is_empty(), "{page}");
+
+        for (place, _, text) in playbooks {
+            let kup = Kup::new().with("p.kup", &text);
+            let mut first = kup.run("run p.kup --sim 1+3@v1.36.8 --yes --json");
+            let run = kup.run("status --json").json().remove(0)["run"].as_str().unwrap().to_string();
+            if text.contains("approve") {
+                first = kup.run(&format!("approve {run} --yes --json"));
+            }
+            assert!(first.exits(0).json().iter().any(|event| event["changed"] == true), "{place}");
+
+            let second = kup.run(&format!("run p.kup --sim run:{run} --yes --json")).exits(0).json();
+            assert_eq!(second.iter().find(|event| event["changed"] == true), None, "{place}");
+        }
+    }
+}
+
+#[test]
 fn the_first_command_in_the_readme_upgrades_the_simulated_cluster_without_a_warning() {
     let blocks = blocks_of(&repository().join("README.md"));
     let commands: Vec<&str> = blocks[0].2.lines().collect();
