@@ -20,6 +20,9 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(30);
 /// The configuration of a kubelet, which names the folder of its manifests.
 const CONFIGURATION: &str = "/var/lib/kubelet/config.yaml";
 
+/// A change gives these flags other values, but does not remove them.
+const ADDRESS_FLAGS: [&str; 2] = ["--advertise-address", "--etcd-servers"];
+
 /// A file in the folder of the manifests.
 struct Manifest {
     path: String,
@@ -74,8 +77,20 @@ fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Problem 
         let setting = printable(&setting);
         return Some(format!("{path} on {} has {setting}, but the running pod does not", node.name).into());
     }
-    // The other checks know when a component may still be starting.
+
+    // After an undo, the old process has all settings of the manifest, and more.
     let is_component = control_plane::components(node).any(|component| component == name);
+    if is_component
+        && let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
+        && let Some(flag) = removed_flag(wanted, pod)
+    {
+        let (path, flag) = (printable(path), printable(flag));
+        return Some(
+            format!("{name} on {} still runs with {flag}, which is no longer in {path}", node.name).into(),
+        );
+    }
+
+    // The other checks know when a component may still be starting.
     not_ready(pod).filter(|_| !is_component && cluster::must_run(cx, pod))
 }
 
@@ -174,6 +189,18 @@ fn difference(manifest: &Json, pod: &Pod) -> Option<String> {
     })
 }
 
+/// Returns an optional flag of a component's pod that its manifest does not mention.
+fn removed_flag<'p>(manifest: &Json, pod: &'p Pod) -> Option<&'p str> {
+    let wanted = &manifest["spec"]["containers"][0];
+    let running =
+        pod.spec.as_ref()?.containers.iter().find(|running| wanted["name"] == running.name.as_str())?;
+    let text = wanted.to_string();
+
+    let words = running.command.iter().chain(&running.args).flatten();
+    let mut flags = words.filter_map(|word| word.split(['=', ' ']).next());
+    flags.find(|flag| flag.starts_with("--") && !ADDRESS_FLAGS.contains(flag) && !text.contains(*flag))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -203,6 +230,14 @@ mod tests {
             "the image r/kube-apiserver:v1.34.5"
         );
         assert_eq!(after("volumeMounts", json!([{ "mountPath": "/audit" }])).unwrap(), "the mount /audit");
+    }
+
+    #[test]
+    fn a_pod_with_a_removed_flag_is_the_old_one() {
+        let audited = manifest(|container| container["args"] = json!(["--audit-log-path=-"]));
+        let running: Pod = serde_json::from_value(audited.clone()).unwrap();
+        assert_eq!(removed_flag(&manifest(|_| {}), &running), Some("--audit-log-path"));
+        assert_eq!(removed_flag(&audited, &running), None);
     }
 
     #[test]
