@@ -417,7 +417,7 @@ impl Results {
     fn undone(&self, plan: &Plan, step: StepId) -> Option<String> {
         let part = &self.parts.all[self.parts.of_step(step)];
         if !self.scheduler.state().rollback_started
-            || part.steps.iter().any(|id| self.scheduler.can_undo(*id))
+            || part.steps.iter().any(|id| self.scheduler.can_undo(*id) || self.scheduler.is_wait_due(*id))
         {
             return None;
         }

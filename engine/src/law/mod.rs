@@ -45,7 +45,7 @@ pub use crate::plan::service::{
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
 
 /// The folder with the static pods of kubeadm.
-const MANIFESTS: &str = "/etc/kubernetes/manifests/";
+pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests/";
 
 /// A schedule in which a plan breaks a law.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -65,7 +65,13 @@ pub(super) fn commanded(step: &Step) -> Option<&str> {
 /// service` only returns the node to service.
 pub(super) fn interrupted_by_undo(step: &Step) -> Option<&str> {
     let returns_node = kept_out(step).or(stopped(step)).or(rotated_out(step)).is_some();
-    let counts = step.undo == Undo::Itself && !returns_node && !step.allows(Law::OneControlPlaneAtATime);
+    // The files that a command keeps can interrupt as much as the command. Old plans have no claims for an undo block.
+    let restores_files = is_command(step)
+        && step.undo.steps().iter().any(|undo| undo.node == step.node)
+        && step.undo_block().iter().all(|undo| undo.can_change() && interrupted(undo).is_none());
+    let counts = (step.undo == Undo::Itself || restores_files)
+        && !returns_node
+        && !step.allows(Law::OneControlPlaneAtATime);
     // The undo of an installation starts the old kubelet, which restarts the static pods.
     interrupted(step).or(Name::KubeletInstalled.subject_in(&step.ensures)).filter(|_| counts)
 }

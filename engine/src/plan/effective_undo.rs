@@ -1,25 +1,35 @@
 //! Lets the undos of the user's steps take effect. A restored file changes nothing until its service restarts, or its node reboots.
-//! So a restart that follows such a step repeats itself as its undo, and the rollback runs this after the undo of the step. And
-//! what ran on a drained node is undone on a drained node.
+//! So a restart repeats itself as its undo, and lists the changes that it followed, in any stage. And what ran on a drained node is
+//! undone on a drained node.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
-use super::{Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
+use super::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
 use crate::claim::Name;
+
+const RESTART_VERBS: [&str; 5] = ["restart", "reload", "daemon-reload", "try-restart", "reload-or-restart"];
 
 /// Adds these undos to a plan.
 pub(super) fn pass(plan: &mut Plan) {
-    if !plan.steps.iter().any(is_users_change) {
+    if !plan.steps.iter().any(|step| is_users(plan, step)) {
         return;
     }
 
+    let index = Index::of(plan);
+    let mut restarts = Vec::new();
+    for id in plan.ids().filter(|id| is_restart(plan.step(*id))) {
+        restarts.push((id, index.changes_before(id)));
+    }
+    for (id, changes) in restarts {
+        repeat_restart(plan, id, changes);
+    }
+
     for id in plan.ids() {
-        if is_restart(plan.step(id)) {
-            repeat_restart(plan, id);
-        } else if plan.step(id).undo == Undo::Nothing
+        if plan.step(id).undo == Undo::Nothing
             && let Some(way_out) = way_out_around_changes(plan, id)
         {
             plan.steps[id.0 as usize].undo = Undo::Steps(vec![copy(plan.step(way_out))]);
@@ -27,10 +37,38 @@ pub(super) fn pass(plan: &mut Plan) {
     }
 }
 
-/// Returns whether a step changes its node in a way that only the user knows, and has an undo.
-fn is_users_change(step: &Step) -> bool {
-    let has_undo = matches!(step.undo, Undo::Itself | Undo::Steps(_));
-    step.is_custom() && step.node.is_some() && has_undo && !is_restart(step)
+impl Plan {
+    /// Returns whether the undo of a step needs the drain and the waits of its lane. kup's other verbs verify their own undos.
+    pub fn needs_replay(&self, id: StepId) -> bool {
+        let step = self.step(id);
+        let is_own = is_users(self, step) || !step.undo_after.is_empty();
+        is_own && has_undo(step) && !self.takes_out(id) && !self.brings_back(id)
+    }
+}
+
+impl Step {
+    /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
+    pub(crate) fn is_health_wait(&self) -> bool {
+        self.effect == Effect::Reads && matches!(self.args.get("scope"), Some(Value::Word(_)))
+    }
+
+    /// Returns whether the step waits for a state, with a verb or by repeating a command.
+    pub fn is_wait(&self) -> bool {
+        let polls = self.kind == Kind::Query && (self.args.contains_key("every") || self.own_retry);
+        self.undo == Undo::Nothing && (self.kind == Kind::Wait || self.is_health_wait() || polls)
+    }
+}
+
+/// Returns whether only the user knows what a step affects.
+fn is_users(plan: &Plan, step: &Step) -> bool {
+    let restarts_service =
+        step.kind == Kind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
+    let is_script = step.can_change() && plan.scripts.contains_key(&step.action);
+    step.is_custom() || step.kind == Kind::Object || restarts_service || is_script
+}
+
+fn has_undo(step: &Step) -> bool {
+    matches!(step.undo, Undo::Itself | Undo::Steps(_))
 }
 
 fn is_reboot(step: &Step) -> bool {
@@ -40,63 +78,155 @@ fn is_reboot(step: &Step) -> bool {
 /// Returns whether a step only lets earlier changes take effect. A command that is its own undo does this too, such as `update-grub`.
 fn is_restart(step: &Step) -> bool {
     match &step.undo {
+        Undo::Nothing if step.kind == Kind::Command => {
+            step.args.get("line").and_then(Value::as_text).is_some_and(only_restarts)
+        }
         Undo::Nothing => step.kind == Kind::Restart || is_reboot(step),
         Undo::Steps(steps) => matches!(steps.as_slice(), [undo] if does_the_same(undo, step)),
         Undo::Itself | Undo::OneWay(_) => false,
     }
 }
 
-fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
-    let only_decides_whether = |name: &str| matches!(name, "always" | "stopped" | "unless");
+/// Returns whether a command line without an undo is safe to repeat, such as `systemctl daemon-reload && systemctl restart app`.
+fn only_restarts(line: &str) -> bool {
+    let mut restarts = false;
+    for command in line.split(['&', '|', ';', '\n']) {
+        let words: Vec<&str> = command.split_whitespace().collect();
+        let Some(program) = words.first().and_then(|path| path.rsplit('/').next()) else { continue };
+        let is_verb = |word: &&str| RESTART_VERBS.contains(word);
+
+        if words.iter().any(is_verb) || program.split(['-', '_', '.']).any(|part| is_verb(&part)) {
+            restarts = true;
+        } else if !matches!(program, "sleep" | "true") && !words.contains(&"status") {
+            return false;
+        }
+    }
+    restarts
+}
+
+pub(super) fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
+    let is_incidental = |name: &str| matches!(name, "always" | "stopped" | "unless" | "sensitive");
     let is_same =
-        |(name, value): (&String, &Value)| only_decides_whether(name) || undo.args.get(name) == Some(value);
+        |(name, value): (&String, &Value)| is_incidental(name) || undo.args.get(name) == Some(value);
     undo.action == step.action
         && undo.node == step.node
         && undo.later == step.later
         && step.args.iter().all(is_same)
 }
 
-fn repeat_restart(plan: &mut Plan, id: StepId) {
+fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {
     let restart = plan.step(id);
-    let changes = changes_before(plan, id);
     let Some(first) = changes.first() else { return };
 
     // The playbook may already repeat it: in the undo of the first change, or in that of the drain.
     let repeats_it =
         |other: StepId| plan.step(other).undo.steps().iter().any(|undo| does_the_same(undo, restart));
-    let is_repeated = repeats_it(*first) || plan.drain_around(id).is_some_and(repeats_it);
+    let always_runs = |step: &Step| {
+        let has_condition = step.args.get("unless").is_some_and(|line| *line != Value::None);
+        step.kind == Kind::Command && !has_condition && plan.whens(step.scope).next().is_none()
+    };
+    let covers_all = changes.len() == 1 || always_runs(plan.step(*first));
+    let is_repeated = (covers_all && repeats_it(*first)) || plan.drain_around(id).is_some_and(repeats_it);
 
     let step = &mut plan.steps[id.0 as usize];
     if is_repeated {
         step.undo = Undo::Nothing;
         return;
     }
-    if step.kind != Kind::Command {
+    if step.kind != Kind::Command || step.undo == Undo::Nothing {
         step.undo = Undo::Steps(vec![copy(step)]);
     }
     step.undo_after = changes;
 }
 
-/// Returns the changes of the user that a restart lets take effect.
-fn changes_before(plan: &Plan, restart: StepId) -> Vec<StepId> {
-    let node = &plan.step(restart).node;
-    let on_node: Vec<StepId> = plan.steps_beside(restart).filter(|id| plan.step(*id).node == *node).collect();
-    let drain = plan.drain_around(restart);
-    let is_return = |id: &StepId| *id > restart && service::returned(plan.step(*id)).is_some();
-    let after_return: Vec<&Step> =
-        on_node.iter().skip_while(|id| !is_return(id)).map(|id| plan.step(*id)).collect();
+/// The changes and the restarts of a plan by [`Plan::owner`], so that a plan for many nodes stays fast.
+struct Index<'p> {
+    plan: &'p Plan,
+    pairs: Pairs,
+    changes: HashMap<Option<&'p str>, Vec<StepId>>,
+    restarts: HashMap<Option<&'p str>, Vec<StepId>>,
+    /// The user's changes that have no node, or whose node never restarts. Any restart may be meant for them.
+    shared: Vec<StepId>,
+}
 
-    let mut changes = Vec::new();
-    for id in on_node.iter().copied().take_while(|id| *id < restart) {
-        let step = plan.step(id);
-        // A step before the drain that has a counterpart after the uncordon only takes the node out of service.
-        let is_before_drain = drain.is_some_and(|drain| id < drain);
-        let has_counterpart = after_return.iter().any(|later| later.action == step.action);
-        if is_users_change(step) && !plan.takes_out(id) && !(is_before_drain && has_counterpart) {
-            changes.push(id);
+impl<'p> Index<'p> {
+    fn of(plan: &'p Plan) -> Index<'p> {
+        let mut changes: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
+        let mut restarts: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
+        for id in plan.ids() {
+            let step = plan.step(id);
+            if is_restart(step) {
+                restarts.entry(plan.owner(id)).or_default().push(id);
+            } else if has_undo(step) && !plan.takes_out(id) && !plan.brings_back(id) {
+                changes.entry(plan.owner(id)).or_default().push(id);
+            }
         }
+
+        let mut shared = Vec::new();
+        for (node, steps) in &changes {
+            if node.is_some() && restarts.contains_key(node) {
+                continue;
+            }
+            for id in steps {
+                let labels_node = plan.step(*id).args.get("of") == Some(&Value::None);
+                if plan.needs_replay(*id) && !labels_node {
+                    shared.push(*id);
+                }
+            }
+        }
+        Index { plan, pairs: Pairs::of(plan), changes, restarts, shared }
     }
-    changes
+
+    /// Returns the changes that a restart follows, in the order of the plan.
+    fn changes_before(&self, id: StepId) -> Vec<StepId> {
+        let plan = self.plan;
+        let restart = plan.step(id);
+        let node = plan.owner(id);
+        let temporary = self.temporary_changes(id);
+        let is_followed = |change: &StepId| {
+            let counts = is_users(plan, restart) || is_users(plan, plan.step(*change));
+            counts && !temporary.contains(change) && plan.is_before(*change, id)
+        };
+
+        let own = self.changes.get(&node).into_iter().flatten().copied();
+        let mut changes: Vec<StepId> = own.filter(is_followed).collect();
+        if completes_installation(plan, id) {
+            return changes;
+        }
+
+        // If two nodes each have their own change and restart, neither has to restart for the other.
+        if node.is_some() && !changes.is_empty() {
+            changes.extend(self.shared.iter().copied().filter(is_followed));
+        } else {
+            changes.extend(self.changes.values().flatten().copied().filter(is_followed));
+        }
+        changes.sort();
+        changes.dedup();
+        changes
+    }
+
+    /// Returns the changes that only make a restart safe: the run ends them afterwards, without restarting again.
+    fn temporary_changes(&self, id: StepId) -> Vec<StepId> {
+        let plan = self.plan;
+        let restart = plan.step(id);
+        let others = self.restarts.get(&plan.owner(id)).into_iter().flatten().copied();
+        let last_twin = others.filter(|other| plan.step(*other).args == restart.args).max();
+
+        let mut pairs = self.pairs.around(plan, id);
+        pairs.retain(|pair| last_twin < Some(pair.end));
+        // A local command restarts pods, and these read objects.
+        pairs.retain(|pair| restart.node.is_some() || plan.step(pair.start).kind != Kind::Object);
+        pairs.iter().map(|pair| pair.start).collect()
+    }
+}
+
+/// Returns whether a restart starts what one of kup's verbs has installed in its lane.
+fn completes_installation(plan: &Plan, id: StepId) -> bool {
+    let follows = &plan.step(id).follows;
+    let earlier = plan.steps_beside(id).filter(|other| *other < id);
+    earlier
+        .flat_map(|other| &plan.step(other).ensures)
+        .any(|claim| claim.name != Name::Changed && follows.contains(claim))
 }
 
 /// For a step that returns a node to service, returns the step that has taken it out, if the user changes the node between the two.
@@ -113,12 +243,11 @@ fn way_out_around_changes(plan: &Plan, back: StepId) -> Option<StepId> {
         )
     };
 
-    // A local command in the lane of a node changes this node too.
+    // A command on another host, such as a hypervisor, can change this node too.
     let changes_node = |id: StepId| {
         let change = plan.step(id);
-        change.is_custom()
-            && matches!(change.undo, Undo::Itself | Undo::Steps(_))
-            && plan.subject(id) == Some(node)
+        let is_own = plan.needs_replay(id) || (change.is_custom() && has_undo(change));
+        is_own && (plan.owner(id).is_none() || plan.nodes_of(id).any(|other| other == node))
     };
     // The undo of a drain returns the node. Without it, the node would stay out of service.
     let can_return = plan.step(way_out).undo != Undo::Nothing;
@@ -131,6 +260,10 @@ fn copy(step: &Step) -> UndoStep {
     if is_reboot(step) {
         // An undo leaves no sign on the node that it needs a reboot.
         Arc::make_mut(&mut args).insert("always".to_string(), Value::Bool(true));
+    }
+    if args.contains_key("unless") && is_restart(step) {
+        // It describes the state after the run.
+        Arc::make_mut(&mut args).insert("unless".to_string(), Value::None);
     }
     if step.kind == Kind::Restart && args.contains_key("stopped") {
         // The undos may have stopped the service, or removed it.

@@ -16,6 +16,11 @@ impl Plan {
         self.outer_lane(scope).or_else(|| self.stage_of(scope)).unwrap_or_default()
     }
 
+    /// Returns the node for which a step runs: that of its outermost lane, or else its own.
+    pub(crate) fn owner(&self, id: StepId) -> Option<&str> {
+        self.nodes_of(id).last()
+    }
+
     /// Returns all steps in the [`Plan::lane_or_stage`] of a step, in order.
     pub(crate) fn steps_beside(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
         let lane = self.lane_or_stage(id);
@@ -33,7 +38,7 @@ impl Plan {
 
     /// Returns the drain or the cordon in the same lane that keeps the node of a step out of service when the step begins.
     pub(crate) fn drain_around(&self, id: StepId) -> Option<StepId> {
-        let node = self.step(id).node.as_deref()?;
+        let node = self.subject(id)?;
         let is_about_node = |other: &StepId| {
             let step = self.step(*other);
             *other < id && service::kept_out(step).or(service::returned(step)) == Some(node)

@@ -33,7 +33,8 @@
 //! BackingOff   UndoStarted      Undoing
 //! UndoFailed   UndoStarted      Undoing
 //! Skipped      UndoStarted      Undoing              (a user skipped it after it had started)
-//! Undone       UndoStarted      Undoing              (a drain: see `early_returns.rs`)
+//! Undone       UndoStarted      Undoing              (see `early_returns.rs` and `decide/rollback_restarts.rs`)
+//! Waiting      UndoStarted      Undoing              (a rollback repeats a wait that the run has not reached)
 //! Undone       AttemptStarted   Running(probing)     (a step that failed or gave way, and was undone)
 //! UndoFailed   AttemptStarted   Running(probing)     (a failed step whose undo failed)
 //! Undoing      UndoDone         Undone
@@ -85,6 +86,7 @@ impl State {
         self.out_of_service.add(plan, now, event);
         self.suspects.add(plan, &self.out_of_service, event);
         self.changes.add(plan, event);
+        self.replays.add(plan, event);
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
         self.node_tests.add(plan, event);
@@ -168,6 +170,10 @@ impl State {
             Event::DrainGaveWay { step, to, .. } => self.step_mut(*step).gave_way_to = Some(*to),
             Event::UndoStarted { step, attempt } => {
                 self.note_undo(plan, *step);
+                // A restart that runs again must not find the files of its first time.
+                if self.step(*step).state == StepState::Undone {
+                    self.step_mut(*step).undo_round = self.step(*step).undo_attempt;
+                }
                 let record = self.set(*step, StepState::Undoing);
                 record.undo_attempt = *attempt;
                 record.reason = Reason::default();

@@ -106,6 +106,11 @@ impl Scheduler {
                 accepted: accepted.clone(),
             });
         }
+        if is_undo && step.is_health_wait() {
+            for call in &mut calls {
+                narrow_scope(call, step.node.is_some());
+            }
+        }
         Ok(calls)
     }
 
@@ -203,6 +208,14 @@ impl Scheduler {
             StepState::Undoing | StepState::Undone | StepState::UndoFailed => record.value.clone(),
             _ => None,
         }
+    }
+}
+
+/// Narrows a wait for the whole cluster, which can stay unhealthy until a rollback has reached its last node.
+fn narrow_scope(call: &mut Call, has_node: bool) {
+    if call.args.get("scope").and_then(Value::as_text) == Some("cluster") {
+        let scope = if has_node { "node" } else { "control_plane" };
+        Arc::make_mut(&mut call.args).insert("scope".to_string(), Value::Word(scope.to_string()));
     }
 }
 

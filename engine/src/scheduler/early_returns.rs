@@ -41,7 +41,7 @@ impl State {
 
     /// Returns the drain under which a step has run, if its node has returned early.
     pub(super) fn early_return_around(&self, plan: &Plan, id: StepId) -> Option<StepId> {
-        if self.early_returns.is_empty() {
+        if self.early_returns.is_empty() || plan.step(id).is_wait() {
             return None;
         }
         plan.drain_around(id).filter(|drain| self.early_returns.contains_key(drain))

@@ -15,6 +15,7 @@ mod early_returns;
 mod input;
 mod operation;
 mod redo;
+mod replays;
 mod state;
 mod suspects;
 mod timers;
@@ -23,14 +24,14 @@ mod timers;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use dsl::program::Kind;
 
 use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard};
-use crate::plan::{Gate, Plan, ScopeId, StepId};
+use crate::plan::{Gate, Pairs, Plan, ScopeId, StepId};
 
 pub use self::calls::Call;
 use self::decide::{ActiveRun, LaneSteps, WindowState};
@@ -78,6 +79,8 @@ pub struct Scheduler {
     lane_steps: HashMap<ScopeId, LaneSteps>,
     /// The wait for applications at the end of each lane that can lend its place.
     last_waits: HashMap<ScopeId, StepId>,
+    /// The pairs of steps such as `drain` and `uncordon`. Only a rollback needs them.
+    pairs: OnceLock<Pairs>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
     /// For snapshots of earlier processes: their attempt, and how long the run has been paused since, in milliseconds.

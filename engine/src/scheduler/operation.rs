@@ -59,6 +59,8 @@ pub enum Operation {
         health: Option<Health>,
         /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
         awaits_server: bool,
+        /// Whether the kubelet needs time to notice the undo, before the next server is changed.
+        settles: bool,
     },
     /// Stop waiting for the attempt. Its answer will be ignored.
     Cancel(StepId, u32),

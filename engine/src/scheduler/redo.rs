@@ -92,7 +92,7 @@ impl State {
     /// Returns whether a step that has succeeded can run again without an undo. Later steps may have used its result.
     fn can_repeat(&self, plan: &Plan, id: StepId) -> bool {
         let step = plan.step(id);
-        let needs_no_undo = step.undo == Undo::Nothing || self.is_needless_restart(plan, id);
+        let needs_no_undo = step.undo == Undo::Nothing || self.is_needless_in_lane(plan, id);
         step.gives.is_none() && (needs_no_undo || !self.step(id).changed)
     }
 
@@ -113,6 +113,14 @@ impl State {
         };
         !restart.undo_after.iter().copied().any(has_worked)
             || plan.steps_beside(id).filter(is_later_twin).any(has_worked)
+    }
+
+    /// Returns whether a restart need not be repeated if only its own lane is undone.
+    pub(super) fn is_needless_in_lane(&self, plan: &Plan, id: StepId) -> bool {
+        let restart = plan.step(id);
+        let is_in_lane = |change: &StepId| plan.lane_or_stage(*change) == plan.lane_or_stage(id);
+        let is_for_other_lanes = !restart.undo_after.is_empty() && !restart.undo_after.iter().any(is_in_lane);
+        (is_for_other_lanes && restart.kind != Kind::Command) || self.is_needless_restart(plan, id)
     }
 
     /// Lets a step that has succeeded run again, such as the restart after an installation.

@@ -9,6 +9,7 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
 use super::changes::Changes;
 use super::early_returns::EarlyReturns;
+use super::replays::Replays;
 use super::suspects::Suspects;
 use crate::applications::Notes;
 use crate::event::{Fired, Outcome};
@@ -78,6 +79,8 @@ pub struct State {
     pub(super) rolled_back_lanes: BTreeSet<ScopeId>,
     /// The drains that were undone before a pause.
     pub(super) early_returns: EarlyReturns,
+    /// The restarts and waits that a rollback must repeat.
+    pub(super) replays: Replays,
     /// The nodes that looked healthy, but could not run pods.
     pub(super) suspects: Suspects,
     /// The changes so far that matter to later steps.

@@ -325,9 +325,21 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
     Vec::new()
 }
 
-/// Returns the command for a user who has undone a step by hand, because its undo has failed.
+/// Returns the command that gets a rollback past a failed undo or wait.
 fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
-    let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
-    let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
+    let (id, failed) =
+        summary.failures().into_iter().find(|(id, _)| scheduler.awaits_decision_on_undo(*id))?;
+    if saved.plan().step(id).is_wait() {
+        return Some(skip(saved, id, "checked by hand", "roll back without this wait"));
+    }
+
+    // Skipping the drain would leave its node cordoned.
+    if let Some(check) = scheduler.check_before_uncordon(id)
+        && !failed.failure.pauses
+    {
+        return Some(skip(saved, check, "checked by hand", "uncordon without this check"));
+    }
     Some(skip(saved, id, "undone by hand", "after you have undone it by hand"))
 }

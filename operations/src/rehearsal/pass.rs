@@ -172,12 +172,12 @@ impl Trace {
             Event::CommandSent(sent) => self.commands.push(Sent::clone(sent)),
             Event::UndoDone { step } => _ = self.changed.remove(step),
             Event::WhenDecided { scope, done, .. } => _ = self.decided.insert(*scope, *done),
-            Event::StepFailed { step, failure, .. } => {
+            Event::UndoFailed { step, .. } if !plan.step(*step).is_wait() => stop = Some(Stop::Undo(*step)),
+            Event::StepFailed { step, failure, .. } | Event::UndoFailed { step, failure } => {
                 let node = plan.step(*step).node.as_ref().and_then(|node| inventory.nodes.get(node));
                 let damage = Damage::of(&lock(&cluster.world), node.map(|node| node.ssh.as_str()));
                 stop = Some(Stop::Step(*step, failure.clone(), damage));
             }
-            Event::UndoFailed { step, .. } => stop = Some(Stop::Undo(*step)),
             Event::HookEnded { fired, end: HookEnd::Stopped(_) } => {
                 stop = Some(Stop::Hook(plan.hooks[fired.hook as usize].text.clone()));
             }

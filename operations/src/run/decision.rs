@@ -64,7 +64,8 @@ pub fn is_idle(saved: &RunRecord) -> bool {
 /// Fails if it is too late to skip or retry a step or its undo.
 pub fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
     let scheduler = saved.scheduler();
-    if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
+    let holds_rollback = scheduler.awaits_decision_on_undo(id) || scheduler.keeps_cordon(id);
+    if scheduler.may_still_start(id) || (is_idle(saved) && holds_rollback) {
         return Ok(());
     }
     let name = saved.id();

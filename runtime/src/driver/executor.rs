@@ -257,6 +257,7 @@ impl Executor {
                 rolls_back,
                 health,
                 awaits_server,
+                settles,
             } => {
                 Box::pin(async move {
                     // An unhealthy node stays cordoned, unless it has left the cluster: then there is nothing to undo.
@@ -273,6 +274,9 @@ impl Executor {
                         self.await_unfinished(step, attempt, unfinished).await?;
                         self.undo(step, attempt, calls, &before, drain, is_drained).await?;
                         self.clear_undone_change(step).await;
+                        if settles {
+                            self.await_kubelet(step, attempt).await;
+                        }
                         if awaits_server {
                             self.await_server(step, attempt).await?;
                         }

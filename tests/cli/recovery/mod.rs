@@ -1,5 +1,6 @@
 //! A run after a failure: its cause, and the ways forwards and backwards.
 
+mod careful_rollback;
 mod causes;
 mod culprits;
 mod exceptions;

@@ -29,12 +29,27 @@ impl Scheduler {
         }
     }
 
+    /// Returns the wait or the node test before the failed undo of a drain. A user can skip it to get the node uncordoned.
+    pub fn check_before_uncordon(&self, drain: StepId) -> Option<StepId> {
+        if !self.awaits_decision_on_undo(drain) {
+            return None;
+        }
+        let Health::Wait(check) = self.health_before_undo(drain)? else { return None };
+        Some(check).filter(|check| self.state.step(*check).skipped_by.is_none())
+    }
+
+    /// Returns whether a step is such a check.
+    pub fn keeps_cordon(&self, check: StepId) -> bool {
+        self.state.rollback_started
+            && self.plan.ids().any(|drain| self.check_before_uncordon(drain) == Some(check))
+    }
+
     /// Returns whether the undo of a drain can follow changes of its node.
     fn must_be_healthy(&self, drain: StepId) -> bool {
         self.rolls_back(drain) || self.run.returned.contains(&drain)
     }
 
-    /// Returns the test after a drain, if the node has failed it, if the rollback has repeated a restart, or if changes stay.
+    /// Returns the test after a drain, if the node has failed it, if the rollback has undone a user's change, or if changes stay.
     /// Such a node looks healthy, so only this test shows whether it works as before.
     fn test_before_undo(&self, node: &str, drain: StepId) -> Option<StepId> {
         if self.can_end_outage(node) {
@@ -42,10 +57,9 @@ impl Scheduler {
         }
 
         let has_failed = self.state.node_tests.before.get(node).is_some_and(|before| before.has_failed);
-        let is_repeated =
-            |id: StepId| !self.plan.step(id).undo_after.is_empty() && self.state.step(id).undo_attempt > 0;
+        let is_undone = |id: StepId| self.plan.needs_replay(id) && self.state.step(id).undo_attempt > 0;
         let keeps_changes = self.run.returned.contains(&drain);
-        if !has_failed && !keeps_changes && !self.plan.steps_beside(drain).any(is_repeated) {
+        if !has_failed && !keeps_changes && !self.plan.steps_beside(drain).any(is_undone) {
             return None;
         }
         let test = self
@@ -107,16 +121,22 @@ impl Scheduler {
         let plan = self.plan.clone();
         let lane = plan.lane_or_stage(drain);
         let next = &mut self.run.rollback.next;
-        let in_lane = next.iter().take_while(|id| plan.lane_or_stage(**id) == lane).count();
         let may_repair = |id: &StepId| {
-            plan.step(*id).node.as_deref() == service::kept_out(plan.step(drain)) && !plan.takes_out(*id)
+            let step = plan.step(*id);
+            let is_on_node = step.node.as_deref() == service::kept_out(plan.step(drain));
+            if plan.lane_or_stage(*id) == lane && is_on_node {
+                return !plan.takes_out(*id);
+            }
+            let is_shared =
+                plan.owner(*id).is_none() && (step.kind == Kind::Object || !step.undo_after.is_empty());
+            (is_on_node || is_shared) && plan.needs_replay(*id)
         };
-        if !next.iter().take(in_lane).any(may_repair) {
+        if !next.iter().any(may_repair) {
             return self.undone(drain, attempt, Err(failure));
         }
 
-        // The new order in the lane: the repairs, this drain again, and then the rest.
-        let (repairs, others): (Vec<StepId>, Vec<StepId>) = next.drain(..in_lane).partition(may_repair);
+        // The new order: the repairs, this drain again, and then the rest.
+        let (repairs, others): (Vec<StepId>, Vec<StepId>) = next.drain(..).partition(may_repair);
         for id in repairs.into_iter().chain([drain]).chain(others).rev() {
             next.push_front(id);
         }

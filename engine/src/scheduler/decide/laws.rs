@@ -11,7 +11,7 @@ use dsl::program::OnFailure;
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::law::{self, Conflict, Law, LiveCluster, Places};
+use crate::law::{self, Conflict, Law, LiveCluster, Places, Severity};
 use crate::plan::{Step, StepId, service};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
@@ -128,6 +128,13 @@ impl Scheduler {
                 continue;
             };
 
+            if conflict.law == Law::OneControlPlaneAtATime
+                && let Some(broken) = conflict.reason.culprit.as_ref().and_then(|culprit| culprit.as_node())
+                && self.give_way_to(broken, id)
+            {
+                continue;
+            }
+
             let attempt = self.state.step(id).undo_attempt;
             if self.now.saturating_sub(since) >= MAX_WAIT {
                 self.undone(id, attempt, Err(undo_cannot_start(&conflict)));
@@ -142,6 +149,12 @@ impl Scheduler {
         if self.run.interrupts > 0 {
             self.abandon_held_undos();
         }
+    }
+
+    /// Returns how much of a server was out of service when the run last asked.
+    pub(super) fn last_severity(&self, node: &str) -> Option<Severity> {
+        let (_, cluster) = self.run.cluster.last.as_ref()?;
+        cluster.as_ref()?.problem_of(node).map(|problem| problem.severity)
     }
 
     fn asks_servers(&self, id: StepId) -> bool {

@@ -26,6 +26,8 @@ mod outdated;
 mod overlap;
 mod redo;
 mod restore;
+mod rollback_restarts;
+mod rollback_waits;
 mod stopping;
 mod turns;
 mod undo;

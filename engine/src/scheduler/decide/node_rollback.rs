@@ -118,7 +118,11 @@ impl Scheduler {
     /// that keep the node out of service.
     pub(super) fn undos_beside(&self, beside: StepId) -> Vec<StepId> {
         let plan = &self.plan;
-        let mut steps: Vec<StepId> = plan.steps_beside(beside).filter(|id| self.can_undo(*id)).collect();
+        let is_open = |id: &StepId| {
+            let is_failed_wait = self.state.step(*id).state == StepState::UndoFailed && self.is_wait_due(*id);
+            is_failed_wait || (self.can_undo(*id) && !self.state.is_needless_in_lane(plan, *id))
+        };
+        let mut steps: Vec<StepId> = plan.steps_beside(beside).filter(is_open).collect();
         if let Some(end) = self.end_of_way_back(beside) {
             let lasts_beyond = |id: StepId| plan.attached_point(id).is_none_or(|point| point.end > end.0);
             steps.retain(|id| *id > end || (*id < end && plan.takes_out(*id) && lasts_beyond(*id)));

@@ -72,6 +72,9 @@ impl Scheduler {
             self.emit(Event::StepWaived { step, by, why, gone });
             return self.emit(Event::UndoDone { step });
         }
+        if self.keeps_cordon(step) {
+            return self.emit(Event::StepWaived { step, by, why, gone });
+        }
 
         let is_skipped = self.state.step(step).skipped_by.is_some();
         if is_skipped || self.state.aborted {

@@ -28,7 +28,13 @@ use crate::scheduler::{Health, Operation, Scheduler, StepState, UnfinishedWork};
 pub(super) struct RollbackQueue {
     pub(super) next: VecDeque<StepId>,
     /// The steps whose undo has failed, and those that must stay because the control plane has such a step.
-    not_undone: Vec<StepId>,
+    pub(super) not_undone: Vec<StepId>,
+    /// The waits that this process does not repeat.
+    pub(super) ignored_waits: HashSet<StepId>,
+    /// The restarts that it has queued a second time.
+    pub(super) repeated: HashSet<StepId>,
+    /// The undos that it has moved to the front. Each moves only once, so two servers cannot give way to each other forever.
+    preferred: HashSet<StepId>,
 }
 
 /// An undo in progress.
@@ -91,18 +97,22 @@ impl Scheduler {
         ids.retain(|id| !repeated.contains(id));
         ids.extend(&repeated);
 
+        self.run.undos.clear();
+        self.run.rollback = RollbackQueue::default();
+
+        let mut next = self.in_rollback_order(ids);
+        next.retain(|id| self.can_undo(*id) || repeated.contains(id));
+        self.run.rollback.next = next;
+    }
+
+    fn in_rollback_order(&self, ids: Vec<StepId>) -> VecDeque<StepId> {
         let mut steps: Vec<(StepId, u32)> = Vec::new();
-        for id in ids {
+        for id in ids.into_iter().filter(|id| !self.plan.step(*id).is_wait()) {
             // A step that never ended counts as the newest.
             let place = self.state.step(id).end_place;
             steps.push((id, if place == 0 { u32::MAX } else { place }));
         }
-
-        let mut next = newest_first(&self.plan, steps);
-        next.retain(|id| self.can_undo(*id) || repeated.contains(id));
-        restart_after_undos(&self.plan, &mut next);
-        self.run.undos.clear();
-        self.run.rollback = RollbackQueue { next, not_undone: Vec::new() };
+        self.place_restarts(&newest_first(&self.plan, steps)).into()
     }
 
     /// Starts the next undo of the rollback, or ends the rollback.
@@ -110,12 +120,58 @@ impl Scheduler {
         if !self.run.undos.is_empty() || self.start_next_undo() {
             return;
         }
-        let is_clean = self.state.steps.iter().all(|step| step.state != StepState::UndoFailed);
-        self.finish(if is_clean { Outcome::Compensated } else { Outcome::Failed });
+
+        let is_left_out = |id: &StepId| self.state.left_out_node(&self.plan, *id).is_some();
+        if self.run.rollback.not_undone.iter().all(is_left_out) {
+            let again = self.outdated_restarts();
+            self.run.rollback.next = self.in_rollback_order(again);
+            if self.start_next_undo() {
+                return;
+            }
+        }
+
+        let has_failed = |id: StepId| {
+            let counts = !self.plan.step(id).is_wait() || self.run.rollback.not_undone.contains(&id);
+            counts && self.state.step(id).state == StepState::UndoFailed
+        };
+        let outcome = if self.plan.ids().any(has_failed) { Outcome::Failed } else { Outcome::Compensated };
+        self.finish(outcome);
     }
 
-    /// Starts the next undo of the queue. Returns false if none is left that may start.
+    /// Lets the undos of a broken server go before one that a law holds because of it. Returns false if they cannot repair it.
+    pub(super) fn give_way_to(&mut self, broken: &str, held: StepId) -> bool {
+        let plan = &self.plan;
+        let is_under_way =
+            plan.steps_beside(held).any(|id| id != held && self.state.step(id).undo_attempt > 0);
+        if !self.state.rollback_started
+            || is_under_way
+            || (self.is_unfinished(held) && plan.drain_around(held).is_some())
+        {
+            return false;
+        }
+
+        let queue = &mut self.run.rollback;
+        let is_its = |id: &StepId| plan.owner(*id) == Some(broken);
+        let Some(first) = queue.next.iter().position(is_its) else { return false };
+        let count = queue.next.iter().skip(first).take_while(|id| is_its(id)).count();
+        let may_repair = queue.next.range(first..first + count).any(|id| plan.needs_replay(*id));
+        if !may_repair || !queue.preferred.insert(queue.next[first]) {
+            return false;
+        }
+
+        queue.next.push_front(held);
+        queue.next.make_contiguous()[..=first + count].rotate_right(count);
+        self.run.undos.remove(&held);
+        true
+    }
+
+    /// Starts the next wait or undo of the queue. Returns false if none is left that may start.
     pub(super) fn start_next_undo(&mut self) -> bool {
+        if let Some(wait) = self.next_wait() {
+            self.undo_step(wait, false);
+            return true;
+        }
+
         while let Some(id) = self.run.rollback.next.pop_front() {
             let not_undone = &self.run.rollback.not_undone;
             if not_undone.iter().any(|failed| self.holds_back(*failed, id)) {
@@ -173,6 +229,12 @@ impl Scheduler {
         };
 
         let next = &mut self.run.rollback.next;
+        // A node that has not come back from its restart is as much out of service as a cordoned one.
+        if plan.step(failed).is_wait() || !plan.step(failed).undo_after.is_empty() {
+            let out = &self.state.out_of_service;
+            next.retain(|id| plan.owner(*id).is_some_and(|node| out.is_kept_out(node)));
+        }
+
         let drains =
             next.iter().copied().filter(|id| undo_would_drain(plan.step(*id), &self.state.out_of_service));
         let removed: HashSet<ScopeId> = drains.filter_map(lane).collect();
@@ -231,6 +293,7 @@ impl Scheduler {
             rolls_back: self.rolls_back(step),
             health: self.health_before_undo(step),
             awaits_server: self.ends_restore(step),
+            settles: self.must_settle(step),
         }
     }
 
@@ -253,8 +316,9 @@ impl Scheduler {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
             _ => step.timeout,
         };
-        let awaits_health =
-            matches!(self.health_before_undo(id), Some(Health::Wait(_))) || self.ends_restore(id);
+        let awaits_health = matches!(self.health_before_undo(id), Some(Health::Wait(_)))
+            || self.ends_restore(id)
+            || self.must_settle(id);
         own.saturating_add(drain).saturating_add(if awaits_health { HEALTH_TIMEOUT } else { 0 })
     }
 
@@ -313,6 +377,7 @@ impl Scheduler {
         let may_retry = undo.tries.can_help(&failure, only_reads)
             && undo.tries.allow_more(attempt, policy, timeout, self.now);
         if !may_retry {
+            let failure = self.failed_wait(step, failure);
             if self.rolls_back(step) {
                 self.run.rollback.not_undone.push(step);
             }
@@ -387,7 +452,7 @@ fn undo_would_drain(step: &Step, out: &OutOfService) -> bool {
 
 /// Sorts steps for a rollback by the place at which they ended. Within each scope, the element that ended last is
 /// undone first and completely. So lanes are not mixed, and a step is undone only after the steps that depend on it.
-fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> {
+fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> Vec<StepId> {
     // The newest end within each scope; 0 if the scope contains none of the steps.
     let mut newest = vec![0; plan.scopes.len()];
     for (id, ended) in &steps {
@@ -404,39 +469,6 @@ fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> 
         Reverse(path)
     });
     steps.into_iter().map(|(id, _)| id).collect()
-}
-
-/// Puts each restart after the undos that it lets take effect. These and the restart come before the node returns to service.
-fn restart_after_undos(plan: &Plan, queue: &mut VecDeque<StepId>) {
-    let mut restarts: Vec<StepId> =
-        queue.iter().copied().filter(|id| !plan.step(*id).undo_after.is_empty()).collect();
-    restarts.sort();
-
-    for restart in restarts {
-        let changes = &plan.step(restart).undo_after;
-        let Some(old_place) = queue.iter().position(|id| *id == restart) else { continue };
-        queue.remove(old_place);
-
-        let drain = plan.drain_around(restart).and_then(|drain| queue.iter().position(|id| *id == drain));
-        let Some(mut place) = drain else {
-            // The earlier restarts of the lane keep their order.
-            let comes_first = |id: &StepId| {
-                let other = &plan.step(*id).undo_after;
-                changes.contains(id) || (*id < restart && other.iter().any(|change| changes.contains(change)))
-            };
-            let place = queue.iter().rposition(comes_first).map_or(old_place, |last| old_place.max(last + 1));
-            queue.insert(place, restart);
-            continue;
-        };
-
-        let before_drain: Vec<StepId> =
-            queue.iter().skip(place).copied().filter(|id| changes.contains(id)).collect();
-        queue.retain(|id| !before_drain.contains(id));
-        for id in before_drain.into_iter().chain([restart]) {
-            queue.insert(place, id);
-            place += 1;
-        }
-    }
 }
 
 /// Returns whether `later` may depend on `earlier`. Steps in different lanes do not depend on each other.

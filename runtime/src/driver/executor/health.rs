@@ -20,7 +20,28 @@ const REPORT_INTERVAL: u64 = 10_000;
 /// How often kup asks a server that is starting.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// A kubelet reads its manifests at least every 20 seconds (`fileCheckFrequency`), and then stops the old pod.
+const MANIFEST_DELAY: Duration = Duration::from_secs(30);
+
 impl Executor {
+    /// Repeats a wait of the run. The scheduler limits its time, and retries it.
+    pub(super) async fn repeat_wait(
+        &self,
+        wait: StepId,
+        attempt: u32,
+        calls: Vec<Call>,
+    ) -> Result<(), Failure> {
+        let job = self.step(wait, attempt, calls)?;
+        let waiting = |reason: Reason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
+        self.run_to_end(&job, &waiting).await.map(drop)
+    }
+
+    /// Gives a kubelet the time to notice a restored manifest.
+    pub(super) async fn await_kubelet(&self, step: StepId, attempt: u32) {
+        self.send(Input::Waiting(step, attempt, "the kubelet may restart a static pod".into()));
+        self.session.ports.clock.sleep(MANIFEST_DELAY).await;
+    }
+
     /// Judges a node before the undo of its drain. Fails if it must stay cordoned. Without `health`, there is nothing to judge.
     pub(in crate::driver) async fn await_health(
         &self,

@@ -63,6 +63,7 @@ impl Executor {
 
         match &what.undo {
             _ if is_pending(before) => Ok(()),
+            Undo::Nothing if what.is_wait() => self.repeat_wait(step, attempt, calls).await,
             Undo::Nothing => Ok(()),
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
             Undo::Itself => {

@@ -1,0 +1,82 @@
+//! A rollback goes through each node as its run did: with the drain, the restarts and the health waits.
+
+use crate::support::Kup;
+
+const FILE: &str = r#"write file "/etc/a" text="new""#;
+const MANIFEST: &str = r#"run command "sed -i '/^    - kube-apiserver$/a\\    - --audit-log-path=-' /etc/kubernetes/manifests/kube-apiserver.yaml" keeps="/etc/kubernetes/manifests/kube-apiserver.yaml""#;
+
+fn each(set: &str, steps: &[&str]) -> String {
+    format!("each node in {set} {{\n{}\n}}", steps.join("\n"))
+}
+
+/// Runs a playbook with these stages.
+fn run(sim: &str, stages: &[&str], exit: i32) -> Kup {
+    let mut text = "playbook \"P\"\n".to_string();
+    for (index, stage) in stages.iter().enumerate() {
+        text.push_str(&format!("stage s{index} {{\n{stage}\n}}\n"));
+    }
+    let kup = Kup::new().with("p.kup", text);
+    kup.run(&format!("run p.kup --sim {sim} --yes")).exits(exit);
+    kup
+}
+
+/// Rolls back, and returns the keys of the undone steps.
+fn roll_back(kup: &Kup, exit: i32) -> String {
+    let events = kup.run("rollback --yes --json").exits(exit).json();
+    let undone = events.iter().filter(|event| event["type"] == "undo_done");
+    undone.map(|event| event["step"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn each_api_server_is_healthy_before_the_next_one_restarts() {
+    let kup = run("3+1@v1.36.8", &[&each("control_plane", &[MANIFEST, "wait healthy"])], 0);
+    let lanes = ["cp3", "cp2", "cp1"].map(|node| format!("s0/{node}/run-command s0/{node}/wait-healthy"));
+    assert_eq!(roll_back(&kup, 0), lanes.join(" "));
+
+    let without_wait = run("3+1@v1.36.8", &[&each("control_plane", &[MANIFEST, "soak 3m"])], 0);
+    roll_back(&without_wait, 0);
+}
+
+#[test]
+fn a_local_command_is_undone_on_a_drained_node() {
+    let local = r#"run command "echo new" on=local { undo { run command "echo old" on=local } }"#;
+    let kup = run("1+2@v1.36.8", &[&each("workers", &["drain", local, "uncordon"])], 0);
+    assert!(roll_back(&kup, 0).ends_with("s0/w1/uncordon s0/w1/run-command s0/w1/drain"));
+}
+
+#[test]
+fn a_restart_without_an_undo_follows_the_files_and_objects_of_earlier_stages() {
+    let label = r#"ensure label "a" "b" of="Namespace/default""#;
+    let restart = r#"run command "systemctl restart app" { allow no-undo "it only restarts" }"#;
+    let other = r#"run command "touch /etc/once" { allow no-undo "it does no harm" }"#;
+    let kup = run("1+1@v1.36.8", &[label, &each("workers", &[FILE]), &each("workers", &[restart, other])], 0);
+    assert_eq!(roll_back(&kup, 0), "s1/w1/write-file s0/ensure-label s2/w1/run-command");
+}
+
+#[test]
+fn a_stopped_service_starts_with_its_restored_file() {
+    let steps = [r#"ensure packages "agent""#, FILE, r#"ensure service "agent" running=false"#];
+    let kup = run("1+1@v1.36.8", &[&each("workers", &steps)], 0);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/write-file s0/w1/ensure-service s0/w1/ensure-packages");
+}
+
+#[test]
+fn a_failed_wait_protects_the_next_node_until_a_user_skips_it() {
+    let kup =
+        run("1+2@v1.36.8", &[&each("workers", &[FILE, r#"wait until "cat /etc/a" { timeout 1m }"#])], 0);
+    assert_eq!(roll_back(&kup, 6), "s0/w2/write-file");
+
+    kup.run("status").prints("kup skip s0/w2/wait-until");
+    kup.run("skip s0/w2/wait-until --why checked").exits(0);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/write-file");
+}
+
+#[test]
+fn a_wait_for_a_new_value_or_service_is_not_repeated() {
+    let sim = "1+1@v1.36.8 --answer ask...=ok";
+    let kup = run(sim, &[&each("workers", &[FILE, r#"wait until "ask | grep -q new""#])], 0);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/write-file");
+
+    let kup = run(sim, &[&each("workers", &[r#"ensure packages "agent""#, r#"wait until "ask agent""#])], 0);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/ensure-packages");
+}
