@@ -80,3 +80,10 @@ fn a_wait_for_a_new_value_or_service_is_not_repeated() {
     let kup = run(sim, &[&each("workers", &[r#"ensure packages "agent""#, r#"wait until "ask agent""#])], 0);
     assert_eq!(roll_back(&kup, 0), "s0/w1/ensure-packages");
 }
+
+#[test]
+fn a_run_pauses_before_the_undo_of_a_refused_local_command() {
+    let refused = r#"run command "false" on=local { undo { run command "echo revert" on=local } }"#;
+    let kup = run("1+1@v1.36.8", &[&each("workers", &[refused])], 3);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/run-command");
+}

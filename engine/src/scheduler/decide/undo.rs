@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
 use super::attempt::timeout;
@@ -243,11 +243,25 @@ impl Scheduler {
 
     /// Undoes what a failed step has already changed, if the step has an undo.
     pub(super) fn undo_failed_step(&mut self, step: StepId) {
+        if self.pauses_before_undo(step) {
+            return;
+        }
+
         // The first interrupt lets running steps finish, and that includes this undo.
         // A restart has nothing of its own to undo.
         if self.run.interrupts <= 1 && self.can_undo(step) && self.plan.step(step).undo_after.is_empty() {
             self.undo_step(step, false);
         }
+    }
+
+    /// Returns whether a person decides about the undo of a failed step. A local command for a node asks another system, such as a
+    /// hypervisor, which may have refused it. Its undo would then revert something that the run has never changed.
+    fn pauses_before_undo(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let step = plan.step(id);
+        let is_for_node = step.kind == Kind::Command && step.node.is_none() && plan.owner(id).is_some();
+        let runs_command = step.undo_claims().any(|undo| undo.kind == Kind::Command);
+        is_for_node && runs_command && plan.needs_replay(id) && self.state.pauses_after(plan, id)
     }
 
     /// Undoes a step. With `retry`, the step is retried afterwards, because the user resumed the run.
