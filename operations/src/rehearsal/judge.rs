@@ -99,8 +99,6 @@ struct Judge<'p> {
     assumptions: Assumptions,
     /// Whether the laws of the plan have left something to the rehearsal.
     has_own_lines: bool,
-    /// Whether an `undo` block has a command of the user. The laws judge the undo of kup's own verbs in the plan already.
-    has_own_undos: bool,
     passes: usize,
     notes: Vec<String>,
     violations: Vec<Violation>,
@@ -130,7 +128,6 @@ fn rehearse(
     let own_lines = own_lines(real, &actions);
     let mut judge = Judge {
         has_own_lines: !own_lines.is_empty(),
-        has_own_undos: steps().any(|step| has_own_undo(step, &actions)),
         real,
         program,
         notes: model.notes(),
@@ -207,8 +204,15 @@ impl Judge<'_> {
         let why = "it can stop its node without a drain, in a loop, a function or a condition that the rehearsal does not know";
         self.note_unjudged(&pass.plan, &pass.hidden_shutdowns, why);
 
-        if self.has_own_undos && pass.unreached.is_empty() && self.violations.is_empty() {
-            let rollback = self.run_to_end(Way { choice, rolls_back: true })?;
+        // The laws judge the undos of kup's own verbs in the plan already.
+        let is_custom = |id: StepId| self.real.step(id).changes() && self.real.needs_replay(id);
+        if (self.has_own_lines || self.real.ids().any(is_custom))
+            && pass.unreached.is_empty()
+            && self.violations.is_empty()
+        {
+            let mut rollback = self.run_to_end(Way { choice, rolls_back: true })?;
+            let actions = crate::library::actions();
+            rollback.unreached.retain(|id| has_own_undo(rollback.plan.step(*id), &actions));
             let why = "the rehearsal of a rollback stopped before the end of its `undo` block";
             self.note_unjudged(&rollback.plan, &rollback.unreached, why);
         }
