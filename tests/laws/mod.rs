@@ -5,6 +5,7 @@ mod corpus;
 mod live;
 mod mutants;
 mod random;
+mod random_rollbacks;
 mod rollback;
 mod stale_reports;
 mod uncordoned;

@@ -1,0 +1,267 @@
+//! Generates runbooks with several stages for both roles, fails each at a random step, and rolls it back. Some rollbacks are killed
+//! once. No law may break, the cluster must be as before, and each service must have loaded its restored files.
+
+use engine::event::{Event, Outcome};
+use engine::plan::{Plan, StepId};
+use engine::scheduler::Input;
+use runtime::journal::Store;
+use sim::Observer;
+use sim::random::Random;
+use sim::world::lock;
+
+use super::{broken_laws, program};
+use crate::support::simulation::{Job, Point, SimulatedRun, ann};
+use crate::support::{side_by_side, tier};
+
+/// The number of runbooks in the full check.
+const SEEDS: u64 = 100;
+
+const SHAPE: &str = r#"
+version = "v1.36.8"
+control_plane = 3
+pool = [{ name = "w", count = 3, installed = ["agent"] }]
+workload = []
+"#;
+
+/// The files on each node before the run. `loaded` stands for the memory of a service.
+const FILES: [(&str, &str); 3] =
+    [("/etc/app/a", "a\n"), ("/etc/app/b", "b\n"), ("/etc/app/loaded", "a\nb\n")];
+
+/// Changes for any node. Each `#` becomes a number that is unique in the runbook.
+const CHANGES: [&str; 8] = [
+    r#"write file "/etc/app/a" text="a#""#,
+    r#"write file "/etc/app/new" text="new#""#,
+    r#"ensure line "/etc/app/b" "line#""#,
+    r#"run command "echo more# >> /etc/app/b" keeps="/etc/app/b""#,
+    r#"run command "touch /etc/app/x#" { undo { run command "rm -f /etc/app/x#" } }"#,
+    r#"run command "touch /job/${node}#" on=local { undo { run command "rm -f /job/${node}#" on=local } }"#,
+    r#"ensure packages "tool#""#,
+    r#"ensure label "example.com/l#" "new""#,
+];
+
+const SERVER_CHANGE: &str = r#"run command "sed -i '/^    - kube-apiserver$/a\\    - --audit-log-maxage=#' /etc/kubernetes/manifests/kube-apiserver.yaml" keeps="/etc/kubernetes/manifests/kube-apiserver.yaml""#;
+const WORKER_CHANGE: &str = r#"ensure service "agent" enabled=false"#;
+
+/// Steps outside of all lanes.
+const CLUSTER_STEPS: [&str; 3] = [
+    r#"ensure annotation "example.com/a#" "new" of="Namespace/default""#,
+    r#"run command "touch /job/all#" on=local { undo { run command "rm -f /job/all#" on=local } }"#,
+    r#"run command "echo restart pods" on=local { undo { run command "echo restart pods" on=local } }"#,
+];
+
+const RELOAD: &str = r#"run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" { undo { run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" } }"#;
+
+/// Steps that fail on the node `NODE`. Each node has a file for each other node.
+const FAILURES: [&str; 2] = [
+    r#"read command "cat /etc/peers/NODE""#,
+    r#"run command "echo half >> /etc/app/a && cat /etc/peers/NODE" keeps="/etc/app/a""#,
+];
+
+fn pick<'a>(random: &mut Random, choices: &[&'a str]) -> &'a str {
+    choices[random.below(choices.len() as u64) as usize]
+}
+
+fn change(random: &mut Random, is_server: bool) -> &'static str {
+    let own = if is_server { SERVER_CHANGE } else { WORKER_CHANGE };
+    if random.below(5) == 0 { own } else { pick(random, &CHANGES) }
+}
+
+/// Returns the lines of a lane. Each part is optional, so that a change and its restart are often in different stages.
+fn lane(random: &mut Random, is_server: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    let on_change = random.below(4) == 0;
+    if on_change {
+        lines.push(format!("let edit = {}", pick(random, &CHANGES[..3])));
+        lines.push("when edit.changed {".to_string());
+    } else if random.below(2) == 0 {
+        lines.push(change(random, is_server).to_string());
+    }
+
+    let drains = random.below(2) == 0;
+    let mut restarts = vec![RELOAD];
+    if drains {
+        lines.push("drain".to_string());
+        restarts.push("reboot always=true");
+    }
+    if !is_server {
+        restarts.push(r#"restart service "agent""#);
+    }
+
+    for _ in 0..1 + random.below(3) {
+        let step = if random.below(2) == 0 { change(random, is_server) } else { pick(random, &restarts) };
+        lines.push(step.to_string());
+    }
+
+    if is_server || drains || random.below(2) == 0 {
+        lines.push("wait healthy".to_string());
+    }
+    if drains {
+        lines.push("uncordon".to_string());
+    }
+    if on_change {
+        lines.push("}".to_string());
+    }
+    lines
+}
+
+fn runbook(random: &mut Random, batch: usize) -> String {
+    let stages = 2 + random.below(3);
+    let mut lines = vec![r#"playbook "Random""#.to_string()];
+    for stage in 0..stages {
+        lines.push(format!("stage s{stage} {{"));
+        if random.below(3) == 0 {
+            lines.push(pick(random, &CLUSTER_STEPS).to_string());
+        }
+
+        let is_server = random.below(3) == 0;
+        let mut steps = lane(random, is_server);
+        if stage + 1 == stages {
+            let node = format!("{}{}", if is_server { "cp" } else { "w" }, 1 + random.below(3));
+            let place = random.below(steps.len() as u64) as usize;
+            steps.insert(place, pick(random, &FAILURES).replace("NODE", &node));
+        }
+
+        let set = if is_server { "control_plane".to_string() } else { format!("workers batch={batch}") };
+        lines.push(format!("each node in {set} {{"));
+        lines.extend(steps);
+        lines.push("}\n}".to_string());
+    }
+
+    let mut text = String::new();
+    for (number, line) in lines.iter().enumerate() {
+        text.push_str(&line.replace('#', &number.to_string()));
+        text.push('\n');
+    }
+    text
+}
+
+/// Returns everything that a runbook can change.
+async fn state(run: &SimulatedRun) -> Vec<String> {
+    let (mut state, _) = run.state().await;
+    let world = lock(&run.cluster.world);
+    for node in world.nodes.values() {
+        let name = &node.name;
+        for path in node.files.under("/etc/app").filter(|path| !path.contains("/.")) {
+            state.push(format!("{name} {path} {:?}", node.files.text(path)));
+        }
+        let agent = node.services.get("agent").map(|unit| (unit.active, unit.enabled));
+        let labels = world.store.get("nodes", "", name).map(|node| node["metadata"]["labels"].to_string());
+        state.push(format!("{name} {agent:?} {labels:?}"));
+    }
+
+    let namespace = world.store.get("namespaces", "", "default").map(|object| object["metadata"].to_string());
+    state.extend(namespace.filter(|text| text.contains("example.com")));
+    state.extend(world.local_files.under("/job").map(str::to_string));
+    state
+}
+
+/// Returns the restarts that followed a change in the run, but not its undo.
+fn missing_restarts(plan: &Plan, events: &[Event]) -> Vec<String> {
+    let mut started = Vec::new();
+    let mut undone = Vec::new();
+    for event in events {
+        match event {
+            Event::WorkFound { step, .. } if plan.step(*step).can_change() => started.push(*step),
+            Event::UndoDone { step } => undone.push(*step),
+            _ => {}
+        }
+    }
+
+    let has = |id: StepId, words: &[&str]| words.iter().any(|word| plan.step(id).text.contains(*word));
+    let is_restart = |id: StepId| has(id, &["restart ", "reboot", "cat /etc"]);
+    let mut missing = Vec::new();
+    for (index, restart) in started.iter().copied().enumerate().filter(|(_, id)| is_restart(*id)) {
+        let node = plan.subject(restart);
+        let is_same =
+            |id: &StepId| plan.subject(*id) == node && plan.step(*id).text == plan.step(restart).text;
+        let repeated = undone.iter().rposition(is_same);
+
+        for change in started[..index].iter().copied() {
+            let is_change = !is_restart(change) && !has(change, &["drain", "uncordon"]);
+            let is_related = node.is_none() || plan.subject(change).is_none_or(|own| Some(own) == node);
+            if is_change && is_related && repeated <= undone.iter().rposition(|id| *id == change) {
+                missing.push(format!(
+                    "no {} after the undo of {}",
+                    plan.step(restart).key,
+                    plan.step(change).key
+                ));
+            }
+        }
+    }
+    missing
+}
+
+/// Runs a runbook, rolls it back, and returns what is wrong. Returns `None` if the laws refuse it.
+async fn problems(text: &str, batch: usize, kill: Point) -> Option<Vec<String>> {
+    let cluster = sim::Cluster::start(super::parse_shape(SHAPE), 7, Vec::new());
+    for node in lock(&cluster.world).nodes.values_mut() {
+        for peer in ["cp1", "cp2", "cp3", "w1", "w2", "w3"] {
+            if peer != node.name {
+                node.files.write(&format!("/etc/peers/{peer}"), peer, 0o644);
+            }
+        }
+        for (path, content) in FILES {
+            node.files.write(path, content, 0o644);
+        }
+    }
+    let run =
+        SimulatedRun::on(cluster, &Job { playbook: "random", given: &[], shape: SHAPE }, &program(text))
+            .await;
+    if !broken_laws(&run.stored.plan, &run.stored.inventory).is_empty() {
+        return None;
+    }
+
+    let before = state(&run).await;
+    let observer = Observer::start(&run.cluster);
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::new(folder.path());
+    run.begin(&store, None).await;
+
+    let rollback = || Input::Rollback { by: "ann".into(), why: String::new() };
+    let end = Event::RunFinished { outcome: Outcome::Compensated };
+    if run.continue_until(&store, rollback(), Some(kill)).await.is_none()
+        && !run.events(&store).contains(&end)
+    {
+        run.resume(&store, &ann(), rollback()).await;
+    }
+    run.end(&store).await;
+
+    let events = run.events(&store);
+    let mut wrong = observer.broken();
+    if !events.contains(&end) {
+        let failure = events.iter().rfind(|event| matches!(event, Event::UndoFailed { .. }));
+        wrong.push(format!("the rollback has failed: {failure:?}"));
+    }
+    if observer.most_workers_out() > batch {
+        wrong.push(format!("{} workers were out of service", observer.most_workers_out()));
+    }
+    wrong.extend(missing_restarts(&run.stored.plan, &events));
+
+    let after = state(&run).await;
+    wrong.extend(before.iter().filter(|line| !after.contains(line)).map(|line| format!("lost: {line}")));
+    wrong.extend(after.iter().filter(|line| !before.contains(line)).map(|line| format!("left: {line}")));
+    Some(wrong)
+}
+
+#[test]
+fn a_random_runbook_rolls_back_safely_and_completely() {
+    let seeds = tier::seeds(SEEDS);
+    let wrong = side_by_side(&seeds, |seed| {
+        let mut random = Random::new(*seed);
+        for _ in 0..10 {
+            let batch = 1 + random.below(2) as usize;
+            let text = runbook(&mut random, batch);
+            let kill = Point::Record { written: 1 + random.below(200) as usize, before_the_effects: true };
+            let Some(wrong) = sim::runtime().block_on(Box::pin(problems(&text, batch, kill))) else {
+                continue;
+            };
+            return if wrong.is_empty() {
+                wrong
+            } else {
+                vec![format!("KUP_SEED={seed}, {kill:?}: {wrong:#?}\n{text}")]
+            };
+        }
+        vec![format!("KUP_SEED={seed}: the laws refuse each runbook")]
+    });
+    assert!(wrong.is_empty(), "{} of {} seeds:\n{}", wrong.len(), seeds.len(), wrong.join("\n"));
+}
