@@ -170,6 +170,7 @@ fn a_node_test_does_not_block_the_downgrade_that_repairs_services() {
 fn follow_downgrade(nodes: &str, fault: &str) {
     let kup = Kup::new();
     let paused = kup.run(&format!("upgrade v1.34.2 --sim {nodes}@v1.33.4 --fault {fault} --yes")).exits(3);
+    assert!(!paused.stderr.contains("--node cp1"), "{}", paused.stderr);
     let downgrade =
         paused.stderr.lines().find_map(|line| line.strip_prefix("to downgrade: kup ")).expect(&paused.stderr);
     let asked = kup.enter(&format!("{downgrade} --yes")).exits(3);

@@ -2,6 +2,7 @@
 //! the one that waited.
 
 use dsl::value::Value;
+use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law::{is_server, must_go_back};
 use engine::plan::{StepId, service};
@@ -177,9 +178,19 @@ pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
         }
     }
 
+    // An older kubelet does not repair what the new API server has broken.
+    if saved.stored.inventory.nodes.len() == 1 && is_caused_by_upgrade(saved) {
+        nodes.retain(|node| !restores_only_kubelet(saved, node));
+    }
+
     // A rollback needs an answer from its node.
     nodes.retain(|node| !saved.summary().lost_servers.contains(node));
     nodes
+}
+
+fn restores_only_kubelet(saved: &RunRecord, node: &str) -> bool {
+    let mut undone = saved.scheduler().undos_of_node(node).into_iter().map(|id| saved.plan().step(id));
+    undone.all(|step| step.prepares || Name::KubeletInstalled.is_in(&step.ensures))
 }
 
 /// Returns whether a failure would be the same on any other node.
