@@ -53,6 +53,8 @@ pub(super) const OWN: &str = "own";
 pub(super) const REGISTRY: &str = "registry";
 /// Versions and settings whose change is no loss.
 pub(super) const SYSTEM: &str = "system";
+/// The addresses and short annotations of the Node object. Their changes only help to explain a failure.
+pub(super) const NODE_OBJECT: &str = "node-object";
 /// The image of the test pod, under the name `image`. The name [`FULL`] says that the node had no room for it.
 pub(super) const TEST_POD: &str = "test-pod";
 pub(super) const FULL: &str = "full";

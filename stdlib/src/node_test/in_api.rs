@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::node_test::Facts;
 use k8s_openapi::api::core::v1 as core;
 
-use super::facts::{self, CSI, DEVICE, HANDLER, RESOURCE, SYSTEM};
+use super::facts::{self, CSI, DEVICE, HANDLER, NODE_OBJECT, RESOURCE, SYSTEM};
 use super::look::Look;
 use crate::inventory::devices;
 use crate::verb::*;
@@ -15,6 +16,13 @@ const VERSIONS: [(&str, &str); 3] = [
     ("the kernel", "kernelVersion"),
     ("the operating system", "osImage"),
 ];
+
+/// Longer annotations are documents, such as the arguments of k3s.
+const LONGEST_ANNOTATION: usize = 100;
+
+/// The annotations that kup, kubeadm and the kubelet maintain.
+const ROUTINE_ANNOTATIONS: [&str; 4] =
+    ["kup.dev/", "kubeadm.alpha.", "node.alpha.", "volumes.kubernetes.io/"];
 
 /// Reads the Node object.
 pub(super) async fn node(kube: &kube::Client, name: &str) -> Result<Json> {
@@ -29,6 +37,9 @@ pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Re
 
     for (fact, field) in VERSIONS {
         facts::set(&mut look.facts, SYSTEM, fact, status["nodeInfo"][field].as_str().unwrap_or_default());
+    }
+    for (name, value) in addresses_and_annotations(object) {
+        facts::set(&mut look.facts, NODE_OBJECT, &name, cx.secrets.mask(value));
     }
     let resources = status["allocatable"].as_object().into_iter().flatten();
     let resources =
@@ -62,6 +73,37 @@ pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Re
         None => look.cannot_test("the devices of DRA", "kup may not list ResourceSlices"),
     }
     Ok(look)
+}
+
+fn addresses_and_annotations(object: &Json) -> BTreeMap<String, String> {
+    let mut found: BTreeMap<String, String> = BTreeMap::new();
+    for entry in object["status"]["addresses"].as_array().into_iter().flatten() {
+        if let (Some(kind), Some(address)) = (entry["type"].as_str(), entry["address"].as_str()) {
+            let known = found.entry(kind.to_string()).or_default();
+            *known = format!("{known} {address}").trim_start().to_string();
+        }
+    }
+
+    for (key, value) in object["metadata"]["annotations"].as_object().into_iter().flatten() {
+        if !ROUTINE_ANNOTATIONS.iter().any(|prefix| key.starts_with(prefix)) {
+            let value = value.as_str().filter(|value| value.len() <= LONGEST_ANNOTATION);
+            found.insert(format!("annotation {key}"), value.unwrap_or("a long value").to_string());
+        }
+    }
+    found
+}
+
+/// Lists the addresses and annotations that a node has changed or lost. New annotations usually come from its drain.
+pub(super) fn changes(before: &Facts, now: &Facts) -> Vec<String> {
+    let mut changes = Vec::new();
+    for (name, old) in before.get(NODE_OBJECT).into_iter().flatten() {
+        match facts::get(now, NODE_OBJECT, name) {
+            Some(new) if new == old => {}
+            Some(new) => changes.push(format!("its {name} changed from {old} to {new}")),
+            None => changes.push(format!("its {name} was removed")),
+        }
+    }
+    changes
 }
 
 /// Returns the names in a list of objects.

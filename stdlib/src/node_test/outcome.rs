@@ -8,13 +8,16 @@ use super::facts::{
     REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
 use super::verdict::Verdict;
-use super::{Tester, hints, new_node};
+use super::{Tester, hints, in_api, new_node};
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
 use crate::verb::*;
 
 /// The directories in which container runtimes keep images, which a node can pull again.
 const IMAGE_STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];
+
+/// How many changes of the Node object a failure lists.
+const MOST_CHANGES: usize = 4;
 
 /// Returns whether the user has accepted a regression, for this node or for all.
 pub(super) fn is_accepted(cx: &Context, node: &Node, loss: &Loss) -> bool {
@@ -108,6 +111,11 @@ impl Verdict {
                 Some(detail) => format!("{} ({detail}{elsewhere})", loss.text),
                 None => loss.text.clone(),
             });
+        }
+        // The baseline of a new node is that of another machine.
+        let changes = in_api::changes(&self.expected, &self.look.facts);
+        if !changes.is_empty() && new_node::group_of(cx).is_none() {
+            texts.push(first_of(&changes, MOST_CHANGES));
         }
         let text = shown(cx, &format!("{} failed its node test: {}", node.name, texts.join("; ")));
 
