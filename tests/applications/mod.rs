@@ -16,6 +16,7 @@ mod l2_announcements;
 mod last_pod;
 mod last_wait;
 mod marks;
+mod network_causes;
 mod node_evidence;
 mod node_test;
 mod overlap;

@@ -13,6 +13,7 @@
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
 //! of_plan    the tests that a run will not be able to do
+//! policy     network policies that block the test pod
 //! cluster    the same idea for the whole cluster: one baseline, and checkpoints
 //! ```
 
@@ -30,6 +31,7 @@ pub(crate) mod of_plan;
 mod on_host;
 pub(crate) mod outcome;
 pub(crate) mod pod;
+mod policy;
 mod ports;
 mod reach;
 mod recent;
@@ -71,6 +73,7 @@ pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
         plan: run.plan,
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
+        has_warned_of_policy: AtomicBool::new(false),
         recent: Recent::default(),
         send: run.send,
     })
@@ -84,6 +87,7 @@ struct Tester {
     checkpoints: Option<Checkpoints>,
     notes: Mutex<Notes>,
     may_have_pods: AtomicBool,
+    has_warned_of_policy: AtomicBool,
     recent: Recent,
     send: Box<dyn Fn(Event) + Send + Sync>,
 }
@@ -145,6 +149,9 @@ impl NodeTests for Tester {
             None => Some(baseline::none("the group had no Ready node")),
         };
         if let Some(tested) = tested {
+            if let Some(facts) = &tested.before {
+                policy::warn_if_blocked(cx, self, facts).await;
+            }
             let untested = tested.untested.iter().map(|gap| outcome::shown(cx, gap)).collect();
             self.report(Tested { node: name.to_string(), untested, ..tested });
         }

@@ -10,7 +10,7 @@ use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
 use super::host_paths::{HostPaths, is_within};
 use super::look::untested;
 use super::on_host::{self, Tools};
-use super::{in_api, pod, ports, turn};
+use super::{in_api, pod, policy, ports, turn};
 use crate::finding::LOST_AT_BOOT;
 use crate::host::together;
 use crate::verb::*;
@@ -42,6 +42,14 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
     let hosts: Vec<Host> = tested.values().map(|(_, node)| Host::named(cx, node)).collect();
     let all_tools = together(hosts.iter().map(Tools::of).collect()).await;
 
+    // Without an answer, the run still warns before its first change.
+    let mut warnings = Vec::new();
+    if let Some((step, _)) = tested.values().next()
+        && let Some(Some(denial)) = retried(&cx.ports, || policy::denial(cx)).await.or_log()
+    {
+        warnings.push((*step, denial));
+    }
+
     let mut gaps: IndexMap<String, (StepId, Vec<String>)> = IndexMap::new();
     let mut of_cluster = None;
     for ((step, node), tools) in tested.into_values().zip(all_tools) {
@@ -57,7 +65,6 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
         }
     }
 
-    let mut warnings = Vec::new();
     for (gap, (step, nodes)) in gaps {
         let hint =
             if gap.contains("kup may not") { "`kup rbac` prints the rights that the test needs" } else { "" };

@@ -14,7 +14,6 @@ use super::look::Look;
 use crate::api::TEST_POD as MARK;
 use crate::health::pod as health;
 use crate::host::hash;
-use crate::scheduling;
 use crate::verb::*;
 
 /// The beginning of the name of each test pod.
@@ -45,32 +44,8 @@ fn name(cx: &Context, node: &str) -> String {
     format!("{PREFIX}{short}-{}", &hash::of(format!("{} {} {node}", cx.run_id, cx.key))[..8])
 }
 
-fn mark(run: &str) -> String {
+pub(super) fn mark(run: &str) -> String {
     hash::of(run)[..16].to_string()
-}
-
-/// Says why a NetworkPolicy may keep the test pod from connecting.
-pub(super) async fn egress_restriction(cx: &Context) -> Result<Option<String>> {
-    const PATH: &str = "/apis/networking.k8s.io/v1/namespaces/kube-system/networkpolicies";
-    let kube = api::client(&cx.ports)?;
-    let Some(policies) = api::objects("list the NetworkPolicies", &kube, PATH, ListParams::default()).await?
-    else {
-        return Ok(Some("kup may not list the NetworkPolicies that could forbid it".to_string()));
-    };
-
-    let labels = [(MARK.to_string(), mark(&cx.run_id))].into();
-    for policy in policies {
-        let spec = &policy["spec"];
-        let selector = serde_json::from_value(spec["podSelector"].clone()).unwrap_or_default();
-        let has_egress = spec["policyTypes"].as_array().is_some_and(|types| types.contains(&json!("Egress")));
-        if has_egress && scheduling::selects(&selector, Some(&labels)) {
-            let name = policy["metadata"]["name"].as_str().unwrap_or_default();
-            return Ok(Some(format!(
-                "the NetworkPolicy kube-system/{name} selects the test pod, which has the label {MARK}"
-            )));
-        }
-    }
-    Ok(None)
 }
 
 /// Returns a pod that the Pod Security level `restricted` and usual quotas admit, and that fits on a full node.

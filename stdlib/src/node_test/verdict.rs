@@ -12,7 +12,7 @@ use super::host_paths::HostPaths;
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
 use super::{
-    Tester, baseline, cluster, in_api, new_node, other_nodes, outcome, pod, ports, recent, registries,
+    Tester, baseline, cluster, in_api, new_node, other_nodes, outcome, policy, ports, recent, registries,
 };
 use crate::finding::LOST_FLAG;
 use crate::scheduling::cordon::{CORDONED, LOST};
@@ -307,7 +307,7 @@ async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> R
     let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
     let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
     if open.iter().any(|test| *test != POD)
-        && let Some(restriction) = pod::egress_restriction(cx).await?
+        && let Some(restriction) = policy::egress_restriction(cx).await?
     {
         return Ok(Some(restriction));
     }

@@ -32,7 +32,7 @@ use runtime::session::Session;
 
 use self::round::Round;
 use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
-use super::{Tester, outcome};
+use super::{Tester, outcome, policy};
 use crate::verb::*;
 
 // The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
@@ -167,6 +167,7 @@ impl Tester {
     async fn take_baseline(&self, cx: &Context) -> Result<()> {
         let read = async {
             let (mut baseline, mut warnings) = retried(&cx.ports, || round::baseline(cx, self)).await?;
+            policy::warn_if_blocked(cx, self, &baseline).await;
             let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
             self.warn(cx, warnings);
             self.record(Checked { baseline: Some(baseline), inherited, ..Checked::default() });
