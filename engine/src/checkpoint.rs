@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::Kind;
+use dsl::program::{Effect, Kind};
 use serde::{Deserialize, Serialize};
 
 use crate::event::Event;
 use crate::node_test::Facts;
-use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
+use crate::plan::{Gate, Plan, ScopeId, Step, StepId, Undo, service};
 use crate::problem::Finding;
 
 /// The group of facts with the workloads. Each value begins with the number of Ready pods.
@@ -42,6 +42,8 @@ pub struct Notes {
     pub unchecked: BTreeSet<StepId>,
     /// The findings with which checkpoints have failed since then.
     pub regressed: Vec<Finding>,
+    /// The add-ons that no other change has followed. They stay suspect after a checkpoint, because their effect can be delayed.
+    pub addons: BTreeSet<StepId>,
     /// Whether the run has gone on without a pause since it took the baseline.
     pub(crate) is_fresh: bool,
     /// Whether the run has waited for an approval or a canary soak since the last passed checkpoint.
@@ -80,6 +82,9 @@ impl Notes {
             }
             Event::StepDone { step, .. } => {
                 self.soaks.remove(step);
+            }
+            Event::UndoDone { step } => {
+                self.addons.remove(step);
             }
             Event::ScopeOpened { scope } => {
                 if let Some(each) = plan.each_of(*scope) {
@@ -128,6 +133,12 @@ impl Notes {
 
     fn changed(&mut self, plan: &Plan, step: StepId) {
         self.has_begun = true;
+        if self.unchecked.is_empty() || !is_addon(plan, step) {
+            self.addons.clear();
+        }
+        if is_addon(plan, step) {
+            self.addons.insert(step);
+        }
         if self.baseline.is_none() {
             return;
         }
@@ -177,6 +188,19 @@ impl Notes {
 pub(crate) fn is_change(step: &Step) -> bool {
     let upgrades = service::upgraded_server(step).or(step.upgraded_group()).is_some();
     (step.touches_cluster() && !step.only_downloads()) || (step.can_change() && upgrades)
+}
+
+/// Returns whether a step applies a manifest or a chart, or edits an API object, outside of any node's turn.
+pub fn is_addon(plan: &Plan, id: StepId) -> bool {
+    let step = plan.step(id);
+    step.kind == Kind::Object && step.undo == Undo::Itself && node_in_turn(plan, id).is_none()
+}
+
+/// Returns the step after an add-on, if it waits for the same file or release.
+pub fn rollout_wait(plan: &Plan, addon: StepId) -> Option<StepId> {
+    let next = plan.steps.get(addon.0 as usize + 1)?;
+    let is_its_wait = next.effect == Effect::Reads && next.args.first() == plan.step(addon).args.first();
+    is_its_wait.then_some(StepId(addon.0 + 1))
 }
 
 fn is_in_lane(plan: &Plan, gate: Gate) -> bool {

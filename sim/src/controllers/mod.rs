@@ -32,7 +32,7 @@ use self::refusals::Refusals;
 use self::scheduler::Placements;
 use self::workload::Rollouts;
 use crate::node::kubelet_sync;
-use crate::node::symptoms::new_apiserver;
+use crate::node::symptoms::{new_apiserver, wrong_interface};
 use crate::object;
 use crate::store::{Change, ChangeKind, Key};
 use crate::world::{Backend, Shared, World, lock};
@@ -118,6 +118,7 @@ impl Controllers {
     /// being created.
     pub(crate) fn step(&mut self, world: &mut World, is_new: bool) -> bool {
         new_apiserver::update(world);
+        wrong_interface::update(world);
         self.read(world);
         let now = world.now();
         self.queue.workloads.extend(self.rollouts.overdue(now).map(|key| ("deployments".to_string(), key)));

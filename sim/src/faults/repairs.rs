@@ -141,6 +141,7 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         | FaultKind::FailedService
         | FaultKind::LostApi
         | FaultKind::LostServices
+        | FaultKind::WrongInterface
         | FaultKind::IdleScheduler
         | FaultKind::PodSecurity => {}
     }

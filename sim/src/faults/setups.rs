@@ -114,6 +114,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         | FaultKind::LostMount
         | FaultKind::FailedService
         | FaultKind::LostServices
+        | FaultKind::WrongInterface
         | FaultKind::IdleScheduler => return None,
     };
     Some(setup)

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::symptoms::{new_apiserver, silent_losses};
+use super::symptoms::{new_apiserver, silent_losses, wrong_interface};
 use crate::object::{self, pod};
 use crate::world::{FaultKind, Node, World};
 
@@ -88,6 +88,11 @@ fn forwards(node: &Node) -> bool {
     node.up && !silent_losses::has(node, FaultKind::Firewall)
 }
 
+/// Returns whether the pod network connects two nodes.
+fn has_tunnel(world: &World, from: &Node, to: &Node) -> bool {
+    from.name == to.name || !(wrong_interface::has(world, from) || wrong_interface::has(world, to))
+}
+
 /// Returns whether a node has the rules for Services. They survive the end of kube-proxy, but no boot.
 fn has_service_rules(world: &World, node: &Node) -> bool {
     if new_apiserver::has(world, FaultKind::LostServices) {
@@ -120,8 +125,9 @@ fn is_node_port(world: &World, port: u16) -> bool {
 /// Connects from a node, or from one of its pods, to a port. Cluster DNS has one result for each of its endpoints.
 pub(crate) fn connect(world: &World, from: &Node, is_pod: bool, address: &str, port: u16) -> Vec<Connection> {
     let answer = |is_open: bool| if is_open { Connection::Open } else { Connection::Refused };
-    let through =
-        |node: &Node, is_open: bool| if forwards(node) { answer(is_open) } else { Connection::Silent };
+    let through = |node: &Node, is_open: bool| {
+        if forwards(node) && has_tunnel(world, from, node) { answer(is_open) } else { Connection::Silent }
+    };
     if is_pod && !forwards(from) {
         return vec![Connection::Silent];
     }

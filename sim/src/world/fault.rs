@@ -170,6 +170,7 @@ catalogue! {
     LostServices, "F79", ALWAYS, Node, "from the first new apiserver on, Services work on no node, and all pods stay Ready";
     IdleScheduler, "F80", ALWAYS, Node, "from the first new apiserver on, the scheduler holds its lease, but places no pod";
     PodSecurity, "F81", ALWAYS, Node, "Pod Security of the next minor version refuses the replacement of a pod on the node";
+    WrongInterface, "F82", ALWAYS, Node, "if a manifest sets FLANNELD_IFACE, flannel stays Ready, but no pod traffic enters or leaves the node";
 }
 
 impl FaultKind {

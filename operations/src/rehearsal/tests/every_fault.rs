@@ -10,7 +10,7 @@ use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
 use crate::rehearsal::{Build, Rehearsal};
 
 /// Playbooks and the faults that they reach, one in each run. The second column has a fault that occurs in all runs of the row.
-static REACHED: [(Job, &str, &str); 13] = [
+static REACHED: [(Job, &str, &str); 14] = [
     (
         MINOR,
         "",
@@ -28,6 +28,7 @@ static REACHED: [(Job, &str, &str); 13] = [
     (HOPS, "", "F07@cp1"),
     (BINARIES, "", "F13@cp1"),
     (REBOOT, "", "F67@cp3 F68@cp3 F68@w2"),
+    (Job { set: &["target=v1.34.2", FLANNEL], ..MINOR }, "", "F82@w1"),
     (K3S, "", "F77@w1"),
     // An upgrade ignores an API that was down before.
     (Job { playbook: "validate", set: &[], ..REBOOT }, "", "F47@cp1"),
@@ -41,6 +42,9 @@ static REACHED: [(Job, &str, &str); 13] = [
     // The shipped playbooks only warn of old add-ons.
     (Job { playbook: REFUSES_ADDONS, set: &[], ..MINOR }, "", "F55@w1"),
 ];
+
+const FLANNEL: &str =
+    concat!("addons=", env!("CARGO_MANIFEST_DIR"), "/../tests/cli/recovery/causes/flannel.yaml");
 
 const GPUS: &str = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"gpu\"\ncount = 2\ngpu = 4\n[[pool]]\nname = \"w\"\ncount = 2\n";
 

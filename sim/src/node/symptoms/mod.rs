@@ -12,3 +12,4 @@ pub(crate) mod removed_api;
 pub(crate) mod silent_losses;
 pub(crate) mod stale_reports;
 pub(crate) mod swap;
+pub(crate) mod wrong_interface;

@@ -98,6 +98,18 @@ pub(super) async fn compare(
         }
         suspects.note(&round.regressions);
         if suspects.0.is_empty() {
+            // The operator of a CNI restarts its DaemonSet only after its own rollout.
+            if tester.follows_addon()
+                && let Some(name) = round.rolling_daemon_set()
+            {
+                if waited < GRACE {
+                    waiting(Reason::from(format!("{name} is still rolling out")));
+                    expected.extend(baseline.get(TEST).map(|tests| (TEST.to_string(), tests.clone())));
+                    clock.sleep(usual_pause).await;
+                    continue;
+                }
+                warnings.push(format!("{name} was still rolling out when kup tested the add-on"));
+            }
             return Ok(Round { warnings, ..round });
         }
         suspects.narrow(&mut expected);
@@ -133,5 +145,7 @@ fn grace_time(tester: &Tester, suspects: &Suspects) -> Duration {
         None | Some(0) => WORKLOAD_GRACE,
         Some(timeout) => Duration::from_millis(timeout),
     };
-    if suspects.has_group(WORKLOAD) { of_workloads } else { GRACE.min(of_workloads) }
+    // No workload recovers while an add-on keeps the network down.
+    let is_outage = suspects.has_group(TEST) && tester.follows_addon();
+    if suspects.has_group(WORKLOAD) && !is_outage { of_workloads } else { GRACE.min(of_workloads) }
 }

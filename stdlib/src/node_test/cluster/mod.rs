@@ -38,6 +38,8 @@ use crate::verb::*;
 // The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
 const API_SERVICE: &str = "api-service";
 const ADMISSION: &str = "admission";
+/// The tests that have passed on each sampled node. Only a run with add-ons has this group.
+const WITNESS: &str = "witness";
 
 /// The checkpoints of one process of a run.
 pub(super) struct Checkpoints {
@@ -88,6 +90,10 @@ impl Tester {
             .baseline
             .as_ref()
             .is_some_and(|baseline| facts::get(baseline, TEST, SCHEDULER) == Some(FAILED))
+    }
+
+    fn follows_addon(&self) -> bool {
+        !self.notes().cluster.addons.is_empty()
     }
 
     pub(super) fn is_checkpoint_due(&self, step: StepId, moment: Moment) -> bool {

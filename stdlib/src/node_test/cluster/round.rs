@@ -94,6 +94,12 @@ impl Round {
         Ok(round)
     }
 
+    /// Returns a DaemonSet whose new pod template has not reached all nodes.
+    pub(super) fn rolling_daemon_set(&self) -> Option<&String> {
+        let mut daemon_sets = self.rolled_out.iter().filter(|name| name.contains("/DaemonSet/"));
+        daemon_sets.find(|name| facts::get(&self.updated, WORKLOAD, name).is_none())
+    }
+
     async fn of_objects(cx: &Context, expected: &Facts) -> Result<Round> {
         let kube = api::client(&cx.ports)?;
         let mut round = Round::default();

@@ -1,13 +1,15 @@
 //! Lets the scheduler place a test pod, and runs the node test's network probes in it. A test has regressed only if no witness
 //! passes it, because a fault of one node is the business of its node test.
+//! An add-on changes all nodes without such a test, so after it each witness must work as before.
 
 use std::collections::BTreeMap;
 
+use engine::checkpoint::is_addon;
 use engine::node_test::Facts;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::round::Round;
-use super::{Regression, untested};
+use super::{Regression, WITNESS, untested};
 use crate::finding::CLUSTER_REGRESSION;
 use crate::health::blame::SCHEDULER_HINT;
 use crate::node_test::facts::{
@@ -31,7 +33,9 @@ const CANDIDATES: usize = 5;
 pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
     let mut results = Facts::new();
     let mut gaps = Vec::new();
-    for node in candidates(cx, tester).into_iter().take(WITNESSES) {
+    let plan = &tester.plan;
+    let has_addons = plan.ids().any(|id| is_addon(plan, id) && plan.step(id).changes());
+    for node in candidates(cx, tester).into_iter().take(if has_addons { CANDIDATES } else { WITNESSES }) {
         let Some(mut look) = try_on(cx, node).await? else { continue };
         // A test that failed by chance would be missing from all comparisons.
         if gaps.is_empty()
@@ -47,10 +51,13 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
                 facts::set(&mut results, TEST, test, result);
             }
         }
+        if has_addons {
+            facts::set(&mut results, WITNESS, &node.name, passed(&look.facts).join(" "));
+        }
         let is_complete = look.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
         gaps = look.untested;
         gaps.extend(look.unknown.iter().map(|(fact, why)| look::untested(subject_of(fact), why)));
-        if is_complete || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
+        if (is_complete && !has_addons) || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
             break;
         }
     }
@@ -70,8 +77,14 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 /// Repeats the tests that have passed. A healthy cluster usually needs one pod.
 #[runtime::boxed]
 pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
-    let mut open =
-        Vec::from_iter(TESTS.into_iter().filter(|test| facts::get(expected, TEST, test) == Some(OK)));
+    let mut open = passed(expected);
+    if tester.follows_addon() {
+        let regressions = compare_each_witness(cx, tester, &open).await?;
+        if !regressions.is_empty() {
+            return Ok(Round { regressions, ..Round::default() });
+        }
+    }
+
     let mut failed = BTreeMap::new();
     let mut unknown = None;
     let mut gaps: Vec<String> = Vec::new();
@@ -108,6 +121,33 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
     }
     round.warnings = gaps.iter().map(|gap| untested(gap)).collect();
     Ok(round)
+}
+
+fn passed(results: &Facts) -> Vec<&'static str> {
+    TESTS.into_iter().filter(|test| facts::get(results, TEST, test) == Some(OK)).collect()
+}
+
+/// Returns the regressions of the first node that fails tests which it passed in the baseline.
+async fn compare_each_witness(cx: &Context, tester: &Tester, tests: &[&str]) -> Result<Vec<Regression>> {
+    let witnesses =
+        tester.notes().cluster.baseline.as_ref().and_then(|baseline| baseline.get(WITNESS).cloned());
+    let witnesses = witnesses.unwrap_or_default();
+    for node in candidates(cx, tester) {
+        let Some(before) = witnesses.get(&node.name).filter(|_| !tests.is_empty()) else { continue };
+        let Some(look) = try_on(cx, node).await? else { continue };
+
+        let mut regressions = Vec::new();
+        for test in before.split(' ').filter(|test| tests.contains(test)) {
+            if facts::get(&look.facts, TEST, test) != Some(OK) {
+                regressions.extend(regression(cx, node, &look, test));
+            }
+        }
+        if let Some(first) = regressions.first_mut() {
+            first.finding.text = format!("on {}, {}", node.name, first.finding.text);
+            return Ok(regressions);
+        }
+    }
+    Ok(Vec::new())
 }
 
 /// Returns the regression of a test that has not passed, unless it could not run or a user has accepted it for this node.
