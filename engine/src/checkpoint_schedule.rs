@@ -135,7 +135,7 @@ impl Schedule {
 }
 
 /// While a node is out of service, its pods may have nowhere to run.
-fn can_compare(notes: &Notes) -> bool {
+pub fn can_compare(notes: &Notes) -> bool {
     notes.baseline.is_some() && notes.out_of_service.is_empty()
 }
 

@@ -491,6 +491,17 @@ pub enum Event {
         /// False if an undo has failed, for example because the node is not healthy and stays cordoned.
         complete: bool,
     },
+    /// A user asked to undo one manifest or chart. The run pauses afterwards, and a resumed run applies it again.
+    /// `{"type":"step_rollback_started","step":"workers/w1/drain","by":"ann@laptop"}`
+    StepRollbackStarted {
+        /// The step to undo.
+        step: StepId,
+        /// The user who asked.
+        by: String,
+        /// The reason, or an empty string.
+        #[serde(default, skip_serializing_if = "omits")]
+        why: String,
+    },
     /// The run starts nothing new, and running steps may finish.
     /// `{"type":"stopping","by":"ann@laptop","then":"pause","cause":"person"}`
     Stopping {

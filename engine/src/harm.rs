@@ -149,6 +149,7 @@ impl Harm {
             | Event::DoneByHand { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
+            | Event::StepRollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }

@@ -62,6 +62,11 @@ pub trait Action: Send + Sync {
         Ok(())
     }
 
+    /// Returns what a finished undo still needs to take effect, such as a rollout. This is polled if a step is undone alone.
+    async fn poll_undo(&self, _cx: &Context, _before: &Value) -> Result<Option<Reason>, Failure> {
+        Ok(None)
+    }
+
     /// Removes the files with the results of this attempt and earlier ones from the node. It is called after
     /// the result is in the journal, and may be called twice or never. Work that is still running must not be
     /// touched. This is called only for steps that are `long`.

@@ -24,6 +24,8 @@ pub enum Moment {
     After,
     /// After all steps, of which it was the last change.
     End,
+    /// After it was undone alone.
+    Undone,
 }
 
 /// Tests the nodes for one process of a run. All steps share it.

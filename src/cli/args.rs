@@ -191,6 +191,9 @@ pub(crate) enum Command {
         /// Undoes only the last lane of this node, as far as it can be undone, and pauses the run.
         #[arg(long, value_name = "NODE", conflicts_with = "unreachable")]
         node: Option<String>,
+        /// Undoes only the manifest or chart of this step, tests the cluster, and pauses the run.
+        #[arg(long, value_name = "STEP", conflicts_with_all = ["node", "unreachable"])]
+        step: Option<String>,
         /// The reason, for the journal and the report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,

@@ -24,6 +24,7 @@ mod rehearse;
 mod report;
 mod resume;
 mod rollback;
+mod rollback_step;
 mod run;
 mod runs;
 mod show;
@@ -59,10 +60,13 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
         Command::Run(command) => run::run(cli, &command.into()),
         Command::Resume(args) => resume::resume(cli, &args),
+        Command::Rollback { run, step: Some(step), why, yes, .. } => {
+            rollback_step::rollback_step(cli, run.as_deref(), &step, why.as_deref(), yes)
+        }
         Command::Rollback { run, node: Some(node), why, yes, .. } => {
             rollback::rollback_node(cli, run.as_deref(), &node, why.as_deref(), yes)
         }
-        Command::Rollback { run, node: None, why, unreachable, yes } => {
+        Command::Rollback { run, node: None, step: None, why, unreachable, yes } => {
             rollback::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)
         }
         Command::Pause { run, why } => control::pause(cli, run.as_deref(), why.as_deref()),

@@ -210,6 +210,7 @@ impl Results {
             | Event::HookWaiting { .. }
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
+            | Event::StepRollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. } => None,

@@ -323,6 +323,15 @@ impl Text {
                 let title = one_line(&format!("rolling back {node}, {said}"));
                 out.new_part(YELLOW, &title, "rollback", &format!("of {node}, {said}"))
             }
+            Event::StepRollbackStarted { step, by, why } => {
+                let said = format!("`{}`, asked by {}", plan.step(*step).short_text(), said_by(by, why));
+                out.new_part(
+                    YELLOW,
+                    &one_line(&format!("rolling back {said}")),
+                    "rollback",
+                    &format!("of {said}"),
+                )
+            }
             // The pause that follows has the result.
             Event::NodeRollbackEnded { .. } => String::new(),
             Event::Stopping { by, why, .. } => {

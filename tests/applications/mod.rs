@@ -1,6 +1,7 @@
 //! Applications stay as healthy as before a drain. These tests change a simulated cluster around a run, and judge the run only
 //! by what they see in the cluster.
 
+mod addons;
 mod admission;
 mod blocked_drains;
 mod checkpoints;

@@ -116,6 +116,7 @@ impl OutOfService {
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
+            | Event::StepRollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. }

@@ -58,6 +58,11 @@ pub enum Remedy {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<String>,
     },
+    /// Undo only the manifest or chart of one `step`.
+    RollbackStep {
+        /// The key of the step, or its end.
+        step: String,
+    },
     /// Try a step again.
     Retry {
         /// The key of the step. In the advice of a failure it is empty, and means the failed step.
@@ -147,6 +152,10 @@ impl Remedy {
                 begin(&["kup", "rollback", run]);
                 options = each("--node", node.as_slice());
             }
+            Remedy::RollbackStep { step } => {
+                begin(&["kup", "rollback", run]);
+                options.push(("--step", step.clone()));
+            }
             Remedy::Retry { step } => begin(&["kup", "retry", step, run]),
             Remedy::Skip { step, why } => {
                 begin(&["kup", "skip", step, run]);
@@ -171,6 +180,7 @@ impl Remedy {
             }
             Remedy::Approve
             | Remedy::Rollback { .. }
+            | Remedy::RollbackStep { .. }
             | Remedy::Retry { .. }
             | Remedy::Skip { .. }
             | Remedy::Abort { .. } => {}

@@ -63,6 +63,7 @@
 //! any          RollbackStarted  RollingBack
 //! RollingBack  Stopping         Stopping
 //! any          NodeRollbackStarted  Stopping
+//! any          StepRollbackStarted  Stopping
 //! any          RunPaused        Paused
 //! any          RunFinished      Finished
 //! any          RunResumed       Going, or RollingBack once a rollback has started
@@ -101,11 +102,17 @@ impl State {
                 self.rollback_started = true;
                 self.mode = Mode::RollingBack;
                 self.node_rollback = None;
+                self.step_rollback = None;
                 self.redo.clear();
                 self.close_gates();
             }
             Event::NodeRollbackStarted { scope, .. } => {
                 self.node_rollback = Some(*scope);
+                self.mode = Mode::Stopping;
+                self.close_gates();
+            }
+            Event::StepRollbackStarted { step, .. } => {
+                self.step_rollback = Some(*step);
                 self.mode = Mode::Stopping;
                 self.close_gates();
             }
@@ -125,7 +132,11 @@ impl State {
             Event::RunFinished { outcome: Outcome::Paused } if self.aborted && !self.rollback_started => {
                 self.mode = Mode::Finished(Outcome::Failed);
             }
-            Event::RunFinished { outcome } => self.mode = Mode::Finished(*outcome),
+            Event::RunFinished { outcome } => {
+                self.mode = Mode::Finished(*outcome);
+                self.step_rollback =
+                    self.step_rollback.filter(|id| self.step(*id).state == StepState::Undoing);
+            }
 
             Event::ScopeOpened { scope } => {
                 self.awaited_windows.remove(&Gate::Scope(*scope));

@@ -91,6 +91,15 @@ pub enum Input {
         /// The reason, or an empty string.
         why: String,
     },
+    /// Undo one add-on of a run that is not in progress, and then pause.
+    RollbackStep {
+        /// The step to undo.
+        step: StepId,
+        /// The user who asked.
+        by: String,
+        /// The reason, or an empty string.
+        why: String,
+    },
     /// Roll back one node, and then pause.
     RollbackNode {
         /// The node that goes back.

@@ -59,6 +59,8 @@ pub enum Operation {
         health: Option<Health>,
         /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
         awaits_server: bool,
+        /// Whether the step is undone alone. Its undo then succeeds only when the cluster works as before.
+        is_alone: bool,
         /// Whether the kubelet needs time to notice the undo, before the next server is changed.
         settles: bool,
     },

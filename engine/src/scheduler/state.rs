@@ -37,6 +37,8 @@ pub struct State {
     pub rollback_started: bool,
     /// The lane of the node whose rollback has started and has not ended.
     pub node_rollback: Option<ScopeId>,
+    /// The add-on whose rollback has started and has not ended.
+    pub step_rollback: Option<StepId>,
     /// The requests to pause, roll back or abort the run.
     pub stops: Stops,
     /// The number of running steps.

@@ -10,8 +10,8 @@ use stdlib::finding::NODE_TEST;
 use stdlib::name_to_accept;
 
 use super::before_run::{new_values, with_values};
-use super::release;
 use super::remaining::{deleted_nodes, for_left_out_nodes, only_for};
+use super::{addons, release};
 use crate::record::later_runs::LaterRuns;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -103,9 +103,12 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     if let Some(node) = saved.scheduler().node_in_rollback() {
         return vec![node_rollback(node)];
     }
+    if let Some(step) = state.step_rollback {
+        return vec![addons::rollback(saved, step)];
+    }
 
-    // The commands for new nodes and for open decisions come first.
-    let mut commands: Vec<Proposal> = Vec::new();
+    // The commands for a broken add-on, for new nodes and for open decisions come first.
+    let mut commands = addons::rollbacks(saved);
     if !state.rollback_started && !state.aborted {
         commands.extend(only_for(cx, saved, saved.summary().joined.clone()));
     }
@@ -183,6 +186,8 @@ fn resume(saved: &RunRecord) -> Proposal {
 
     let purpose = if saved.state().goes_back() {
         "continue the rollback".to_string()
+    } else if !addons::skips(saved).is_empty() {
+        "after you have corrected the add-on".to_string()
     } else if saved.unsolved_failures().iter().any(|(step, _)| culprits::has_commands(saved, *step)) {
         "after the command in the hint".to_string()
     } else if !broken.is_empty() {
@@ -220,6 +225,7 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }
+    commands.extend(addons::skips(saved));
 
     let without = culprits::workers_to_leave_out(saved);
     if without.is_empty() {

@@ -230,8 +230,9 @@ impl Environment {
         inputs: &[Input],
         required: &Required,
     ) -> Result<Ports> {
-        let asks_for_undo =
-            |input: &Input| matches!(input, Input::Rollback { .. } | Input::RollbackNode { .. });
+        let asks_for_undo = |input: &Input| {
+            matches!(input, Input::Rollback { .. } | Input::RollbackNode { .. } | Input::RollbackStep { .. })
+        };
         let undoes = saved.state().goes_back() || inputs.iter().any(asks_for_undo);
         if let Environment::Simulated(simulation) = self {
             let ports = simulation.connect(cx, Some(saved)).await?;

@@ -53,6 +53,8 @@ pub enum Request {
     Rollback { by: String, why: String },
     /// Roll back one node.
     RollbackNode { node: String, by: String, why: String },
+    /// Roll back one add-on.
+    RollbackStep { step: String, by: String, why: String },
     /// End the run permanently.
     Abort { by: String, why: String },
     /// Skip a step.
@@ -115,6 +117,10 @@ impl Request {
             Request::Pause { by, why, cause } => Input::Pause { cause, by, why },
             Request::Rollback { by, why } => Input::Rollback { by, why },
             Request::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
+            Request::RollbackStep { .. } if !is_paused => return Err("the run is not paused".to_string()),
+            Request::RollbackStep { step: key, by, why } => {
+                Input::RollbackStep { step: step(&key)?, by, why }
+            }
             Request::Abort { by, why } => Input::Abort { by, why },
             Request::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
             Request::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
@@ -141,6 +147,9 @@ impl Request {
             }
             (Request::Rollback { .. }, Event::RollbackStarted { .. }) => true,
             (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. }) => {
+                true
+            }
+            (Request::RollbackStep { .. }, Event::StepRollbackStarted { .. } | Event::RunResumed { .. }) => {
                 true
             }
             (Request::Abort { .. }, Event::RunAborted { .. }) => true,

@@ -268,7 +268,13 @@ impl<'r> LaterRuns<'r> {
             let remedy = command.remedy();
             !matches!(
                 remedy,
-                Some(Remedy::Resume { .. } | Remedy::Approve | Remedy::Retry { .. } | Remedy::Skip { .. })
+                Some(
+                    Remedy::Resume { .. }
+                        | Remedy::Approve
+                        | Remedy::Retry { .. }
+                        | Remedy::Skip { .. }
+                        | Remedy::RollbackStep { .. }
+                )
             )
         });
         if state.can_go_forward() {

@@ -305,7 +305,8 @@ impl RunRecord {
         let plan = self.plan();
         let mut failed = self.summary.failed_attempts();
         failed.retain(|(_, failed)| failed.attempt.is_last());
-        failed.iter().flat_map(|(id, _)| local_files::of_step(&plan.files, plan.step(*id))).collect()
+        let steps = failed.iter().map(|(id, _)| *id).chain(self.scheduler.rolled_back_steps());
+        steps.flat_map(|id| local_files::of_step(&plan.files, plan.step(id))).collect()
     }
 
     /// Lets this process use the files of failed steps as they are now, because a person continues the run.

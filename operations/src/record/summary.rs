@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use dsl::value::{Value, Version};
+use engine::checkpoint::rollout_wait;
 use engine::event::Event;
 use engine::exceptions::KUP;
 use engine::harm::Harm;
@@ -24,6 +25,8 @@ pub struct RunSummary {
     pub steps: IndexMap<StepId, StepSummary>,
     /// The decisions of users, and the pauses of the run.
     pub decisions: Vec<Decision>,
+    /// The last add-on that a user has asked to roll back.
+    step_rollback: Option<StepId>,
     /// Since when steps and scopes wait for an approval.
     pub approvals: HashMap<Gate, u64>,
     /// Since when steps and scopes wait for their maintenance window.
@@ -198,6 +201,9 @@ impl Decision {
             Event::RunAborted { by, why } => decision("ended for good", "", by, why),
             Event::RollbackStarted { by, why } => decision("rolled back", "", by, why),
             Event::NodeRollbackStarted { node, by, why, .. } => decision("rolled back", node, by, why),
+            Event::StepRollbackStarted { step, by, why } => {
+                decision("rolled back", &plan.step(*step).key, by, why)
+            }
             Event::Stopping { by, why, .. } => decision("stopped", "", by, why),
             Event::RunPaused { reason } => decision("paused", "", "", reason),
             Event::StepWaived { step, by, why, .. } => {
@@ -252,6 +258,11 @@ impl RunSummary {
         {
             self.forget_failed_tests(plan, &tested.node);
         }
+        if let Event::UndoDone { step } = event
+            && self.step_rollback.take() == Some(*step)
+        {
+            self.forget_failures_of_addon(plan, *step);
+        }
         self.harm.add(at, event);
 
         match event {
@@ -274,6 +285,10 @@ impl RunSummary {
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. } => {
                 self.steps.values_mut().for_each(|step| step.first_start = None);
+            }
+            Event::StepRollbackStarted { step, .. } => {
+                self.step_rollback = Some(*step);
+                self.steps.entry(*step).or_default().first_start = None;
             }
             // When a run ends, none of its steps is active any more.
             Event::RunFinished { .. } => self.steps.values_mut().for_each(|step| step.end_periods(at)),
@@ -446,6 +461,16 @@ impl RunSummary {
         let tests = self.steps.iter_mut().filter(|(id, _)| plan.step(**id).tested_node() == Some(node));
         for failed in tests.flat_map(|(_, test)| &mut test.failures) {
             failed.is_current = false;
+        }
+    }
+
+    /// The undo of an add-on ends with a checkpoint, so the failures that it caused are over.
+    fn forget_failures_of_addon(&mut self, plan: &Plan, addon: StepId) {
+        let wait = rollout_wait(plan, addon);
+        for (id, step) in &mut self.steps {
+            for failed in &mut step.failures {
+                failed.is_current &= !failed.failure.is_regression && Some(*id) != wait;
+            }
         }
     }
 

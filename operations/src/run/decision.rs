@@ -32,7 +32,7 @@ pub fn open_step(
 }
 
 /// Finds a step by its key, or by the end of its key if only one step matches.
-fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
+pub(crate) fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
     let plan = saved.plan();
     if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
         return Ok(id);

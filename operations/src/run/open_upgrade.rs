@@ -74,7 +74,10 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Additions, &'s
     if key::key_of(&saved.folder).is_some() {
         return Err("it has a key");
     }
-    if saved.state().goes_back() || saved.scheduler().node_in_rollback().is_some() {
+    if saved.state().goes_back()
+        || saved.state().node_rollback.is_some()
+        || saved.state().step_rollback.is_some()
+    {
         return Err("its rollback has not ended");
     }
 

@@ -1,11 +1,14 @@
-//! Checks whether a run or one of its nodes can be rolled back. A refusal has the commands that work instead.
+//! Checks whether a run, a node or an add-on can be rolled back. A refusal has the commands that work instead.
 
+use engine::checkpoint::is_addon;
 use engine::event::Outcome;
+use engine::plan::StepId;
 
+use crate::advice::addons;
 use crate::advice::next_command::{node_rollback, node_rollbacks};
 use crate::plan::way_back;
 use crate::record::run_record::RunRecord;
-use crate::run::decision::find_node;
+use crate::run::decision::{find_node, find_step, is_idle};
 use crate::{Context, Error, Exit, Result, shell_word};
 
 /// Fails if a run has made a change without an undo.
@@ -18,6 +21,9 @@ pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
     let text = format!("run {} cannot be rolled back: `{key}` has no undo: {why}", saved.id());
     let mut error = Error::new(Exit::Blocked, text).hint("nothing was changed");
 
+    for command in addons::rollbacks(saved) {
+        error = error.hint(format!("the add-on can still be undone: `{}`", command.line(saved)));
+    }
     let mut commands = node_rollbacks(saved);
     if commands.is_empty() {
         // The last nodes of the inventory are workers.
@@ -71,6 +77,41 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
         None => error.hint(format!("the whole run can go back: `{}`", saved.command("rollback"))),
         Some(_) => with_new_runs(saved, error),
     })
+}
+
+/// Opens the run in which one step is undone, and finds the step.
+pub fn open_for_step(cx: &Context, run: Option<&str>, step: &str) -> Result<(RunRecord, StepId)> {
+    let saved =
+        RunRecord::open_to_change(cx, run, |run| format!("kup rollback {run} --step {}", shell_word(step)))?;
+    let id = find_step(&saved, step)?;
+    Ok((saved, id))
+}
+
+/// Fails if a step cannot be undone alone.
+pub fn step_must_have_way_back(saved: &RunRecord, id: StepId) -> Result<()> {
+    let scheduler = saved.scheduler();
+    let plan = saved.plan();
+    let mut hint = format!("`{}` shows the next commands", saved.command("status"));
+
+    let why = if !is_addon(plan, id) {
+        "`--step` undoes only manifests, charts and API objects outside of a node's turn".to_string()
+    } else if !is_idle(saved) {
+        hint = format!("pause it first: `{}`", saved.command("pause"));
+        "the run is in progress".to_string()
+    } else if scheduler.can_roll_back_step(id) {
+        return Ok(());
+    } else if !scheduler.can_undo(id) {
+        "it has changed nothing".to_string()
+    } else if let Some(later) = scheduler.change_after(id) {
+        if let Some(node) = plan.subject(later).filter(|node| scheduler.can_roll_back_node(node)) {
+            hint = format!("roll back {node} first: `{}`", node_rollback(node).line(saved));
+        }
+        format!("the later change `{}` may depend on it", plan.step(later).key)
+    } else {
+        "another rollback has not ended".to_string()
+    };
+    let message = format!("`{}` cannot be undone alone: {why}", plan.step(id).key);
+    Err(Error::new(Exit::Blocked, message).hint("nothing was changed").hint(hint))
 }
 
 /// Adds the playbooks that go back after the point of no return.

@@ -83,7 +83,11 @@ pub fn answers(
 fn replaces_earlier(input: &Input) -> bool {
     matches!(
         input,
-        Input::Pause { .. } | Input::Rollback { .. } | Input::RollbackNode { .. } | Input::Abort { .. }
+        Input::Pause { .. }
+            | Input::Rollback { .. }
+            | Input::RollbackNode { .. }
+            | Input::RollbackStep { .. }
+            | Input::Abort { .. }
     )
 }
 
@@ -144,7 +148,7 @@ pub fn carry_out(
     for input in &for_run {
         if let Input::Rollback { by, why } = input {
             saved.append_if_new(Input::RollbackLater { by: by.clone(), why: why.clone() })?;
-        } else if let Input::RollbackNode { .. } = input {
+        } else if let Input::RollbackNode { .. } | Input::RollbackStep { .. } = input {
             saved.append_if_new(input.clone())?;
         }
     }
@@ -161,7 +165,11 @@ pub fn carry_out(
 fn continues(input: &Input) -> bool {
     matches!(
         input,
-        Input::StartRun { .. } | Input::Rollback { .. } | Input::RollbackNode { .. } | Input::Retry { .. }
+        Input::StartRun { .. }
+            | Input::Rollback { .. }
+            | Input::RollbackNode { .. }
+            | Input::RollbackStep { .. }
+            | Input::Retry { .. }
     )
 }
 

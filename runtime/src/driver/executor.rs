@@ -1,6 +1,7 @@
 //! Performs one operation: calls the action, and turns its answer into an input of the scheduler.
 
 mod health;
+mod repair;
 mod undo;
 
 use std::any::Any;
@@ -169,6 +170,7 @@ impl Executor {
             | Input::RollbackLater { .. }
             | Input::Rollback { .. }
             | Input::RollbackNode { .. }
+            | Input::RollbackStep { .. }
             | Input::Skip { .. }
             | Input::Retry { .. }
             | Input::ExcludeNode { .. }
@@ -257,6 +259,7 @@ impl Executor {
                 rolls_back,
                 health,
                 awaits_server,
+                is_alone,
                 settles,
             } => {
                 Box::pin(async move {
@@ -272,7 +275,10 @@ impl Executor {
                     // Wait for work that still runs, undo the step, and wait until the cluster has recovered.
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
-                        self.undo(step, attempt, calls, &before, drain, is_drained).await?;
+                        self.undo(step, attempt, calls.clone(), &before, drain, is_drained).await?;
+                        if is_alone {
+                            self.await_repair(step, attempt, calls, &before).await?;
+                        }
                         self.clear_undone_change(step).await;
                         if settles {
                             self.await_kubelet(step, attempt).await;

@@ -210,6 +210,7 @@ async fn end_work(
         | Event::HookEnded { .. }
         | Event::RunPaused { .. }
         | Event::RollbackStarted { .. }
+        | Event::StepRollbackStarted { .. }
         | Event::NodeRollbackStarted { .. }
         | Event::NodeRollbackEnded { .. }
         | Event::Stopping { .. } => {}

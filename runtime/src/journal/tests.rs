@@ -270,6 +270,7 @@ fn events() -> Vec<(u64, Event)> {
             why: String::new(),
         },
         Event::NodeRollbackEnded { node: "w2".into(), complete: true },
+        Event::StepRollbackStarted { step: StepId(0), by: "ann".into(), why: String::new() },
         Event::Stopping { by: "ann".into(), why: "lunch".into(), then: None, cause: None },
         Event::Stopping {
             by: "ann".into(),

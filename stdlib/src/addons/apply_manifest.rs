@@ -14,6 +14,7 @@ use serde_json::Map;
 use crate::addons::field_diff::{changes, listing};
 use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
 use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
+use crate::addons::wait_rollout;
 use crate::api::LAST_APPLIED;
 use crate::verb::*;
 
@@ -127,14 +128,17 @@ impl Action for ApplyManifest {
         send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None))
     }
 
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Problem> {
+        let restored = Vec::from_iter(objects_to_restore(before).into_iter().map(|(name, _)| name));
+        wait_rollout::unfinished(cx, &restored).await
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let names = |field| {
             read_texts(before.get(field)).iter().filter_map(|key| ObjectName::read(key)).collect::<Vec<_>>()
         };
-        let changed = if let Some(Value::List(changed)) = before.get("changed") { &changed[..] } else { &[] };
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
-        for one in changed.iter().rev() {
-            let Some(mut name) = ObjectName::read(read_text(one.get("object"))) else { continue };
+        for (mut name, one) in objects_to_restore(before) {
             let Ok(patch) = serde_json::from_str::<Json>(read_text(one.get("patch"))) else { continue };
             let Some(client) = lookup.api_of(&mut name).await? else { continue };
             let what = format!("put {} back", name.title());
@@ -155,6 +159,17 @@ impl Action for ApplyManifest {
         Err(Failure::last(format!("{} keeps the contents of the file", kept.join(", ")))
             .with_hint("the journal does not store the previous contents of a Secret: restore them by hand"))
     }
+}
+
+/// Returns the changed objects with their records, in reverse order. ConfigMaps come first, because restarted pods read them.
+fn objects_to_restore(before: &Value) -> Vec<(ObjectName, &Value)> {
+    let Some(Value::List(changed)) = before.get("changed") else { return Vec::new() };
+    let mut objects = Vec::new();
+    for one in changed.iter().rev() {
+        objects.extend(ObjectName::read(read_text(one.get("object"))).map(|name| (name, one)));
+    }
+    objects.sort_by_key(|(name, _)| name.kind != "ConfigMap");
+    objects
 }
 
 /// Reads the objects of the file, the CRDs separately.

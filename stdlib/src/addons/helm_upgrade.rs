@@ -4,6 +4,7 @@
 use engine::local_path;
 
 use crate::addons::helm::{self, Revision};
+use crate::addons::wait_rollout::{self, WaitRollout};
 use crate::verb::*;
 
 pub(crate) struct HelmUpgrade;
@@ -64,6 +65,14 @@ impl Action for HelmUpgrade {
                 .with_hint(format!("see `helm status {release}`"))),
             None => Err(Failure::unknown(format!("helm does not list {release} after its own upgrade"))),
         }
+    }
+
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Problem> {
+        // Without an earlier revision, the release is uninstalled.
+        if before.get("revision").is_none() {
+            return Ok(None);
+        }
+        wait_rollout::unfinished(cx, &WaitRollout::Release.names(cx).await?).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {

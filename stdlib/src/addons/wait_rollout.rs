@@ -95,7 +95,7 @@ impl Action for WaitRollout {
 
 impl WaitRollout {
     /// Returns the workloads to wait for.
-    async fn names(self, cx: &Context) -> Result<Vec<ObjectName>> {
+    pub(super) async fn names(self, cx: &Context) -> Result<Vec<ObjectName>> {
         let all = match self {
             WaitRollout::One => {
                 let kind = args::text(cx, "kind")?;
@@ -112,10 +112,31 @@ impl WaitRollout {
                 objects(documents(&helm::manifest(cx).await?)?, args::text(cx, "namespace")?)?
             }
         };
-        let is_workload =
-            |name: &ObjectName| name.version == "apps/v1" && WORKLOADS.contains(&name.kind.as_str());
         Ok(all.into_iter().map(|object| object.name).filter(is_workload).collect())
     }
+}
+
+fn is_workload(name: &ObjectName) -> bool {
+    name.version == "apps/v1" && WORKLOADS.contains(&name.kind.as_str())
+}
+
+/// Returns what is missing from the rollouts of some restored objects. A deleted one needs no rollout.
+pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<Problem> {
+    let kube = api::client(&cx.ports)?;
+    for name in objects.iter().filter(|name| is_workload(name)) {
+        let rollout = match read_rollout(&kube, name, &cx.inventory.excluded).await {
+            Err(failure) if failure.class != Class::Final => return Ok(Some(failure.reason())),
+            rollout => rollout?,
+        };
+        // A Deployment can still show the exceeded deadline of the undone revision.
+        if let Some((problem, selector)) = rollout
+            && let Some(problem) = problem.unwrap_or_else(|failure| Some(failure.message))
+        {
+            let cause = find_unready(cx, &name.namespace, &selector, not_ready).await;
+            return Ok(Some(Reason::from(problem).because(cause.unwrap_or_default())));
+        }
+    }
+    Ok(None)
 }
 
 /// The missing part of a rollout or its failure, and the selector of the pods.

@@ -55,6 +55,9 @@ impl Scheduler {
         if self.state.node_rollback.is_some() {
             return self.stop_for_node_rollback(by, why);
         }
+        if let Some(step) = self.state.step_rollback {
+            return self.stop_for_step_rollback(step, by, why);
+        }
         if self.state.aborted && !self.state.rollback_started {
             // kup ended after the abort was recorded, but before the run was finished.
             if !matches!(self.state.mode, Mode::Finished(_)) {
@@ -173,7 +176,7 @@ impl Scheduler {
 
     /// Continues after the last running step has ended.
     pub(super) fn stopped(&mut self) {
-        if self.continue_node_rollback() || self.restore_servers() {
+        if self.continue_node_rollback() || self.continue_step_rollback() || self.restore_servers() {
             return;
         }
 

@@ -28,6 +28,7 @@ mod redo;
 mod restore;
 mod rollback_restarts;
 mod rollback_waits;
+mod step_rollback;
 mod stopping;
 mod turns;
 mod undo;
@@ -82,6 +83,8 @@ pub(super) struct ActiveRun {
     rollback: RollbackQueue,
     /// Whether this queue has the steps of the node that goes back.
     has_queued_node: bool,
+    /// Whether this process has started to undo the add-on that goes back alone.
+    has_undone_step: bool,
     restores: Restores,
     /// The drains that the run has undone, or has tried to, because applications were down without their nodes.
     returned: HashSet<StepId>,
@@ -127,6 +130,7 @@ impl Scheduler {
             Input::Pause { cause, by, why } => self.request_pause(Stop { cause, by, why }),
             Input::RollbackLater { by, why } => self.roll_back_later(by, why),
             Input::Rollback { by, why } => self.roll_back(by, why),
+            Input::RollbackStep { step, by, why } => self.roll_back_step(step, by, why),
             Input::RollbackNode { node, by, why } => self.roll_back_node(node, by, why),
             Input::Skip { step, by, why } => self.skip(step, by, why, None),
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),

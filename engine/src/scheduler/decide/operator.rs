@@ -80,6 +80,9 @@ impl Scheduler {
         if is_skipped || self.state.aborted {
             return;
         }
+        if let Some(wait) = self.wait_of_undone(step) {
+            self.skip(wait, by.clone(), why.clone(), None);
+        }
         // A law can hold the step while the run continues.
         if self.may_still_start(step) || (self.is_only_probed(step) && self.release(step)) {
             self.decided(step, Event::StepWaived { step, by, why, gone });
@@ -106,6 +109,9 @@ impl Scheduler {
         let can_retry = has_started || self.is_to_be_skipped(step);
         let is_open = self.may_still_start(step) && can_retry && !self.state.aborted;
         if is_open || self.awaits_decision_on_undo(step) {
+            if let Some(wait) = self.wait_of_undone(step) {
+                self.decided(wait, Event::RetryAsked { step: wait, by: by.clone(), why: why.clone() });
+            }
             self.decided(step, Event::RetryAsked { step, by: by.clone(), why: why.clone() });
             self.start_run(by, why, Some(step));
         }

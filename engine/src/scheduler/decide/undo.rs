@@ -304,6 +304,7 @@ impl Scheduler {
                 key: with_round(self.plan.step(step).key.clone(), record.round),
                 attempt: record.attempt,
             }),
+            is_alone: self.state.step_rollback == Some(step),
             rolls_back: self.rolls_back(step),
             health: self.health_before_undo(step),
             awaits_server: self.ends_restore(step),
@@ -328,7 +329,7 @@ impl Scheduler {
         let drain = self.drain_before_undo(id).map_or(0, |drain| self.plan.step(drain).timeout);
         let own = match &step.undo {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
-            _ => step.timeout,
+            _ => step.timeout.saturating_add(self.rollout_timeout(id)),
         };
         let awaits_health = matches!(self.health_before_undo(id), Some(Health::Wait(_)))
             || self.ends_restore(id)

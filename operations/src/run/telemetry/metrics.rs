@@ -134,6 +134,7 @@ impl Metrics {
             | Event::StepWaiting { .. }
             | Event::StepSlow { .. }
             | Event::DrainGaveWay { .. }
+            | Event::StepRollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::UndoStarted { .. }

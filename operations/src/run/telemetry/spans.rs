@@ -214,6 +214,7 @@ impl Spans {
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
+            | Event::StepRollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. } => {}

@@ -22,7 +22,7 @@ use std::sync::{Mutex, PoisonError};
 
 use engine::applications::Count;
 use engine::checkpoint::{Checked, WORKLOAD};
-use engine::checkpoint_schedule::Schedule;
+use engine::checkpoint_schedule::{Schedule, can_compare};
 use engine::event::Event;
 use engine::node_test::Facts;
 use engine::plan::{Step, StepId, service};
@@ -101,6 +101,7 @@ impl Tester {
         let notes = self.notes();
         match moment {
             Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
+            Moment::Undone => can_compare(&notes.cluster),
             Moment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
             Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
         }
@@ -148,7 +149,8 @@ impl Tester {
 
         let round = grace::compare(cx, self, &expected, waiting).await?;
         if !round.regressions.is_empty() {
-            return Err(pause::failure(cx, &self.plan, &notes, Some(step), round.regressions));
+            let failure = pause::failure(cx, &self.plan, &notes, Some(step), round.regressions);
+            return Err(if moment == Moment::Undone { pause::despite_undo(&failure) } else { failure });
         }
         unresolved::clear(cx, &expected).await.or_log();
         self.warn(cx, round.warnings);

@@ -26,7 +26,7 @@ pub(super) fn failure(
     regressions: Vec<Regression>,
 ) -> Failure {
     let mut culprit = match regressions.first().map(|first| &first.fact) {
-        Some((WORKLOAD, name)) => Culprit::workload(name),
+        Some((WORKLOAD, name)) if notes.addons.is_empty() => Culprit::workload(name),
         _ => Culprit::cluster(),
     };
     if !step.is_some_and(|step| can_undo_own_node(plan, notes, step)) {
@@ -44,13 +44,26 @@ pub(super) fn failure(
     }
 
     let mut hints = Vec::from_iter(named.iter().map(|finding| finding.hint.clone()));
-    if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
+    if let Some(addon) = notes.addons.last().filter(|_| !notes.inherited) {
+        let addon = plan.step(*addon).short_text();
+        hints.insert(0, format!("`{addon}` is the likely cause: undo it first, and then correct it").into());
+    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
         hints.push("if the new manifest or chart is the cause, apply the previous one".into());
     }
 
     let failure = Failure::last(format!("the cluster has regressed {}: {problems}", when(plan, notes, step)));
     Failure { findings, pauses: true, is_regression: true, ..failure.with_hint(Advice::join(&hints)) }
         .blaming(culprit.lasting())
+}
+
+/// Returns the failure of an undo that has not ended a regression.
+pub(super) fn despite_undo(regression: &Failure) -> Failure {
+    let problems = Vec::from_iter(regression.findings.iter().map(|finding| finding.text.clone()));
+    let hints = regression.findings.iter().take(MOST_NAMED).map(|finding| &finding.hint);
+    let problems = first_of(&problems, MOST_NAMED);
+    Failure::last(format!("its objects are restored, but the cluster has not recovered: {problems}"))
+        .with_hint(Advice::join(hints))
+        .blaming(Culprit::cluster().lasting())
 }
 
 /// Returns whether a rollback of the step's node would undo all changes since the last checkpoint.

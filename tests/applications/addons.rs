@@ -1,0 +1,104 @@
+//! An add-on that breaks the cluster stops the run before the first worker, and can be undone alone.
+
+use super::*;
+
+const BROKEN: &str = include_str!("../cli/recovery/causes/flannel.yaml");
+
+/// The undo deletes this workload, so a run without the add-on must not wait for it.
+const NEW_WORKLOAD: &str = "---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: controller, namespace: kube-flannel }
+spec:
+  replicas: 1
+  selector: { matchLabels: { app: controller } }
+  template:
+    metadata: { labels: { app: controller } }
+    spec: { containers: [{ name: controller, image: example.com/controller }] }
+";
+
+const UPGRADE: &str = "upgrade v1.34.2 --sim 1+2@v1.33.4 --set addons=cni.yaml --yes";
+const UNDO: &str = "rollback --step apply-manifest --yes";
+
+fn paused(faults: &str) -> Kup {
+    let kup = Kup::new().with("cni.yaml", format!("{BROKEN}{NEW_WORKLOAD}"));
+    let ran = kup.run(&format!("{UPGRADE} {faults}")).exits(3).says("cni.yaml").says("is the likely cause");
+    assert!(!ran.stdout.contains("w1 changes drain"), "{}", ran.stdout);
+
+    let first = ran.stderr.lines().find(|line| line.starts_with("next: ")).unwrap();
+    assert!(first.starts_with("next: kup rollback") && first.contains("--step apply-manifest"), "{first}");
+    kup
+}
+
+#[test]
+fn the_upgrade_ends_with_a_corrected_manifest() {
+    let kup = paused("--fault F82@cp1 --fault F82@w1 --fault F82@w2");
+    kup.run("rollback --yes").exits(4).says("--step apply-manifest");
+    kup.run("rollback --step cp1/drain --yes").exits(4).says("cannot be undone alone");
+    kup.run(UNDO).exits(0).prints("is undone");
+    kup.run(UNDO).exits(0).says("already undone");
+
+    std::fs::write(kup.path("cni.yaml"), BROKEN.replace("FLANNELD_IFACE", "POD_NAME")).unwrap();
+    kup.run("resume --yes").exits(0).prints("changes apply manifest");
+    kup.run(UNDO).exits(4).says("may depend on it");
+}
+
+#[test]
+fn the_upgrade_ends_without_a_manifest_that_breaks_one_node() {
+    let kup = paused("--fault F82@w1");
+    kup.run(UNDO).exits(0);
+    kup.run("resume --yes").exits(3).says("is the likely cause");
+    kup.run(UNDO).exits(0).says("kup skip apply-manifest");
+
+    kup.run("skip apply-manifest --why broken").exits(0);
+    kup.run("resume --yes").exits(0);
+}
+
+#[test]
+fn a_killed_undo_continues() {
+    let kup = paused("--fault F82@w2");
+    kup.run(UNDO).exits(0);
+    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap();
+    let path = run.path().join("journal.jsonl");
+    let journal = std::fs::read_to_string(&path).unwrap();
+
+    for event in ["undo_started", "undo_done"] {
+        let start = journal.find(event).unwrap();
+        let end = start + journal[start..].find('\n').unwrap();
+        std::fs::write(&path, &journal[..=end]).unwrap();
+        kup.run(UNDO).exits(0).prints("is undone");
+    }
+}
+
+#[test]
+fn a_harmless_manifest_does_not_stop_the_run() {
+    Kup::new().with("cni.yaml", BROKEN).run(UPGRADE).exits(0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_undo_of_a_chart_fails_until_the_cluster_has_recovered() {
+    let playbook = r#"
+use std/addon
+playbook "Install Cilium"
+stage cni { upgrade release "cilium" "cilium/cilium" version="1.18.2" namespace="kube-system" }
+stage workers { each node in workers { run command "true" } }
+"#;
+    let trial = Trial::of(playbook, &shape(2, &[]), &[], |_| ()).await;
+    let has_pods = |world: &World| {
+        world.store.list("pods").any(|pod| pod["metadata"]["name"].as_str().unwrap().contains("cilium"))
+    };
+    trial.when(has_pods, |world| network_causes::drop_packets(world, "w1"));
+    trial.expect(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["after `helm upgrade", "--step helm-upgrade"]);
+
+    let plan = &trial.run.stored.plan;
+    let step = plan.ids().find(|id| plan.step(*id).action == "helm upgrade").unwrap();
+    let undo = Input::RollbackStep { step, by: "ann".into(), why: String::new() };
+    trial.run.resume(&trial.store, &ann(), undo.clone()).await;
+    trial.status_has(&["the cluster has not recovered", "--step helm-upgrade"]);
+
+    trial.world(|world| world.nodes["w1"].faults.clear());
+    trial.run.resume(&trial.store, &ann(), undo).await;
+    trial.status_has(&["is undone"]);
+    trial.status_lacks("regressed");
+}
