@@ -7,6 +7,7 @@ from typing import Any
 from cluster import HERE, Cluster
 from control_plane import KILLED
 from node_test import LOCKED
+from on_change import on_change
 
 # The unit `mode` copies a file at each boot, as a boot loader passes an argument to the kernel.
 SET_UP = """set -e
@@ -61,12 +62,8 @@ def killed_once(trial: Any, killer: KillAt, first: list[str], then: list[str]) -
     assert code == 0, f"`kup {then[0]}` ends with {code}: {trial.status().get('causes')}"
 
 
-def runbook(trial: Any) -> None:
-    """a runbook without undos changes packages, services, files and objects, and goes back; kup is killed in each direction"""
+def replace_agent(trial: Any) -> None:
     cluster, node = trial.cluster, trial.cluster.workers[0]
-    cluster.call(HERE / "extras.sh", "agents")
-    for worker in cluster.workers:
-        cluster.on(worker, SET_UP, text=MODE)
     before = {worker: state(cluster, worker) for worker in cluster.workers}
 
     killed_once(trial, KillAt("step_waiting", "ensure packages", 0), ["run", str(HERE / "matrix/runbook.kup")], ["resume"])
@@ -82,3 +79,13 @@ def runbook(trial: Any) -> None:
         assert now == old, f"{worker} has lost {old - now}, and has got {now - old}"
         assert cluster.on(worker, "cat /run/mode").strip() == "old", f"{worker} was not rebooted after the undo"
     trial.passed.append("runbook.kup")
+
+
+def runbook(trial: Any) -> None:
+    """runbooks without undos change packages, services, files and objects, and are rolled back, despite kills and a later edit"""
+    cluster, parts = trial.cluster, {"on-change": on_change, "replace-agent": replace_agent}
+    cluster.call(HERE / "extras.sh", "agents")
+    for worker in cluster.workers:
+        cluster.on(worker, SET_UP, text=MODE)
+    for name in trial.selected(parts):
+        parts[name](trial)
