@@ -18,7 +18,7 @@ class Cluster:
         self.program = kup
         self.env = {**os.environ, **settings}
         names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS"]
-        names += ["API", "RUN", "CONTAINERD", "CRICTL"]
+        names += ["API", "RUN", "CONTAINERD", "CRICTL", "WEB", "WEB_LOCAL", "P"]
         line = f'. {HERE}/env.sh; printf "%s\\n" ' + " ".join(f'"${name}"' for name in names)
         self.vars = dict(zip(names, self.call("bash", "-c", line).splitlines()))
         self.planes, self.workers = self.vars["CPS"].split(), self.vars["WORKERS"].split()

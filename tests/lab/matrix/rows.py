@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Protocol
 
 from applications import applications
+from audit_policy import audit_policy
+from calico import bad_calico, blocked_vxlan, calico_reboot, calico_upgrade
 from cluster import HERE, Cluster
 from container_runtime import bad_runtime, offer_containerd, refused_runtime, runtime_files, separate_runs, whole_node
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
@@ -284,4 +286,5 @@ ROWS = {
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands]
     + [bad_single_node, same_command, begun_by_hand, old_proxy, overlap]
     + [hidden_faults, rollout, pull_ahead]
+    + [calico_upgrade, calico_reboot, blocked_vxlan, bad_calico, audit_policy]
 }
