@@ -14,11 +14,11 @@ from pathlib import Path
 RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
-LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "ipv6": "kubeadm with IPv6 first", "tutorial": "kubeadm as from a tutorial", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "ipv6": "kubeadm with IPv6 first", "tutorial": "kubeadm as from a tutorial", "calico": "kubeadm with Calico, kube-vip and MetalLB", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry", "runbook", "hidden-faults", "rollout", "pull-ahead")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry", "runbook", "hidden-faults", "rollout", "pull-ahead", "bad-calico")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -289,6 +289,51 @@ def hidden_faults(passed: list[dict]) -> list[str]:
     return ["### Hidden faults", "", *lines] if lines else []
 
 
+def load_balancers(results: list[dict]) -> list[str]:
+    """Returns what the clients of MetalLB's Services saw in the last run of each scenario, also if it has failed."""
+    phases = {
+        ("calico-upgrade", "run"): "an upgrade that also updates Calico",
+        ("calico-reboot", "run"): "a reboot of all nodes",
+        ("blocked-vxlan", "run"): "a worker boots with VXLAN blocked, until kup pauses",
+        ("blocked-vxlan", "pause"): "during that pause",
+        ("bad-calico", "run"): "a Calico manifest breaks the pod network, until kup pauses before the first worker",
+        ("bad-calico", "restored"): "after the printed `kup rollback --step`",
+        ("bad-calico", "resume"): "the rest of that upgrade, with the corrected manifest",
+    }
+    runs = {run.get("row"): run for run in results}
+    lines = [
+        "### What clients of LoadBalancer Services saw",
+        "",
+        "These runs had [Calico, kube-vip and MetalLB](#calico-kube-vip-and-metallb), and one Service for each `externalTrafficPolicy`. "
+        "The table shows their failed requests and longest outage. MetalLB's own failover was measured on the same cluster, by cutting a node's link.",
+        "",
+        "| situation | nodes | `Cluster` | `Local` | MetalLB's failover | scenario of `matrix/run` |",
+        "| --- | --- | --- | --- | --- | --- |",
+    ]
+    for (row, phase), situation in phases.items():
+        if run := runs.get(row):
+            cells = "[the run failed](../tests/lab/RESULTS.md#runs-that-failed) | |"
+            if run["passed"]:
+                seen = ["{failed:,} of {requests:,}; {longest_outage} s".format(**service) for service in run["figures"][phase].values()]
+                cells = " | ".join([*seen, f"{run['figures']['failover']['seconds']} s"])
+            lines.append(f"| {situation} | {run['nodes']} | {cells} | `{row}` |")
+    return [*lines, ""]
+
+
+def audit_policy(passed: list[dict]) -> list[str]:
+    """Returns how available the API servers were in the last run of the scenario `audit-policy`."""
+    runs = [run for run in passed if run.get("row") == "audit-policy"]
+    if not runs:
+        return []
+
+    lines = ["### A custom playbook and its rollback", ""]
+    lines += [f"A playbook added an audit policy to three API servers, and changed nothing in its second run (`{runs[-1]['command']}`):", ""]
+    lines += ["| | seconds | fewest ready API servers | kube-vip failovers | longest outage of the API endpoint |", "| --- | --- | --- | --- | --- |"]
+    for phase, seen in runs[-1]["figures"].items():
+        lines.append("| {} | {seconds} | {fewest_ready} | {vip_failovers} | {longest_outage} s |".format(phase, **seen))
+    return [*lines, ""]
+
+
 def frozen_member(passed: list[dict]) -> list[str]:
     """Returns the last comparison of a frozen member before and after an upgrade."""
     runs = [run for run in passed if "frozen" in run]
@@ -419,7 +464,8 @@ def overview(results: list[dict]) -> list[str]:
 
 def figures(results: list[dict]) -> list[str]:
     passed = [result for result in results if result["passed"]]
-    return overview(results) + control_plane(passed) + leader_moves(passed) + applications(passed) + hidden_faults(passed) + whole_node(passed) + faults(results)
+    lines = overview(results) + control_plane(passed) + leader_moves(passed) + applications(passed) + load_balancers(results)
+    return lines + hidden_faults(passed) + audit_policy(passed) + whole_node(passed) + faults(results)
 
 
 def all_rows(results: list[dict]) -> list[str]:
