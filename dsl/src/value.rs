@@ -233,6 +233,7 @@ impl Type {
             | (Type::Version, Value::Version(_))
             | (Type::Minor, Value::Minor(_))
             | (Type::Batch, Value::Batch(_))
+            | (Type::Secret, Value::Secret(_))
             | (Type::Node, Value::Node(_))
             | (Type::Nodes, Value::Nodes(_)) => true,
             (Type::Word(words), Value::Word(word)) => words.contains(word),
