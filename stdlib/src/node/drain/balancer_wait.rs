@@ -41,6 +41,16 @@ pub(super) async fn leave_late(
     delay_pods(cx, node, work, &pods).await
 }
 
+/// Makes the last decision for a drain whose earlier attempt has emptied the node. Such a drain ends with its check.
+pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
+    let Some(watch) = Watch::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
+    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else { return Ok(()) };
+
+    let until = since + args::duration(cx, "balancer_wait")?;
+    cx.ports.clock.sleep(until.saturating_sub(cx.ports.clock.wall())).await;
+    Ok(())
+}
+
 /// Delays the eviction of the pods behind a load balancer until the wait is over.
 pub(super) async fn delay_pods(
     cx: &Context,

@@ -72,6 +72,7 @@ impl Action for Drain {
             // The cached list may be outdated.
             pods = allowed(list(Source::Etcd).await?)?;
             if pods.is_empty() {
+                balancer_wait::leave_after_retry(cx, name).await?;
                 return Ok(done("cordoned, nothing left to evict"));
             }
         }
