@@ -1,5 +1,7 @@
 //! How a node test ends: what a pass reports, what a failure says, and which regressions the user has accepted.
 
+use engine::applications::{NO_TRAFFIC, Noted, Traffic};
+use engine::event::Event;
 use engine::node_test::{Facts, Tested};
 
 use super::compare::Loss;
@@ -10,6 +12,7 @@ use super::facts::{
 use super::verdict::Verdict;
 use super::{Tester, hints, in_api, new_node};
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
+use crate::scheduling::balancers;
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
 use crate::verb::*;
 
@@ -67,6 +70,23 @@ fn endangers_pods(loss: &Loss) -> bool {
 async fn keep_cordoned(cx: &Context, node: &Node) -> Result<()> {
     if Tester::of(cx).is_some_and(|tester| tester.notes().guards_uncordon(&tester.plan, &node.name)) {
         cordon::cordon_again(&api::client(&cx.ports)?, &node.name, &cx.run_id).await?;
+    }
+    Ok(())
+}
+
+/// Records that a failed node is in the load balancers, if no drain has decided about it.
+async fn note_traffic(cx: &Context, node: &Node) -> Result<()> {
+    let Some(tester) = Tester::of(cx) else { return Ok(()) };
+    let kube = api::client(&cx.ports)?;
+    let live = api::live_node(&kube, &node.name).await?;
+    if live.is_unschedulable || live.has_marks.contains(&NO_TRAFFIC) {
+        return Ok(());
+    }
+
+    let services = balancers::all(&kube).await?.unwrap_or_default();
+    if services.iter().any(balancers::has_address) {
+        let noted = Noted { node: node.name.clone(), traffic: Some(Traffic::Unmanaged), ..Noted::default() };
+        (tester.send)(Event::ApplicationsNoted(Box::new(noted)));
     }
     Ok(())
 }
@@ -140,6 +160,7 @@ impl Verdict {
         {
             failure.add_remark(&format!("a later run will not know this: {}", unnoted.message));
         }
+        retried(&cx.ports, || note_traffic(cx, node)).await.or_log();
         failure.blaming(culprit.lasting())
     }
 
