@@ -54,6 +54,7 @@ use engine::scheduler::{Input, Operation, Scheduler};
 
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
+use self::pending_changes::Unsettled;
 pub use self::previews::previews;
 pub use self::probe::{expect_work, look_again, probe};
 pub use self::rebuild::rebuild;
@@ -112,7 +113,7 @@ pub async fn drive(
     loop {
         let is_full = driver.collect_round().await?;
         driver.record()?;
-        driver.clear_settled_changes();
+        driver.unsettled.clear(driver.scheduler, &driver.executor, &mut driver.tasks.cleaning);
         driver.start_operations();
 
         if let Some(outcome) = driver.outcome {
@@ -148,8 +149,7 @@ struct Driver<'a> {
     events: Vec<(u64, Event)>,
     /// The operations that wait until these events are on disk.
     operations: Vec<Operation>,
-    /// The steps whose change is recorded as pending.
-    pending_changes: Vec<StepId>,
+    unsettled: Unsettled,
     /// Set when the end of the run is on disk.
     outcome: Option<Outcome>,
 }
@@ -197,7 +197,7 @@ impl<'a> Driver<'a> {
 
         let mut windows = Windows::of(scheduler.plan());
         windows.tell(scheduler, millis(time.elapsed()), time.clock.wall());
-        let pending_changes = pending_changes::of_journal(scheduler, journal.last_at());
+        let unsettled = Unsettled::of(scheduler, journal.last_at());
         Driver {
             scheduler,
             journal,
@@ -214,7 +214,7 @@ impl<'a> Driver<'a> {
             windows,
             events: Vec::new(),
             operations: Vec::new(),
-            pending_changes,
+            unsettled,
             outcome: None,
         }
     }
@@ -306,11 +306,7 @@ impl<'a> Driver<'a> {
                 applications.note(&event);
             }
             (self.sink)(at, &event);
-            if let Event::StepDone { step, changed: true, .. } = event
-                && self.executor.plan.trigger(step).is_some()
-            {
-                self.pending_changes.push(step);
-            }
+            self.unsettled.note(&self.executor.plan, &event);
             if let Event::RunFinished { outcome } = event {
                 self.outcome = Some(outcome);
             }

@@ -1,13 +1,17 @@
 //! A run can end between an edit and its restart, and the next run would find nothing to edit. So the cluster records such a
 //! change before it starts, and until the steps that depend on it have ended. A later run counts it as its own change.
 
+use std::sync::Arc;
+
 use dsl::program::Effect;
 use engine::check;
-use engine::plan::StepId;
+use engine::event::Event;
+use engine::plan::{Plan, StepId};
 use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
+use tokio::task::JoinSet;
 
 use super::executor::Executor;
-use super::{Driver, within};
+use super::within;
 use crate::action::{Check, PendingChange, PendingChanges};
 use crate::failed_read::{OrLog, retried};
 use crate::step_warnings::warn_in_step;
@@ -85,33 +89,44 @@ impl Executor {
     }
 }
 
-impl Driver<'_> {
+/// The steps of a run whose change is recorded as pending.
+pub(super) struct Unsettled(Vec<StepId>);
+
+impl Unsettled {
+    /// Finds the records that a previous process may have left. Its journal ends at the time `end`.
+    pub(super) fn of(scheduler: &Scheduler, end: u64) -> Unsettled {
+        let mut sources = Vec::new();
+        for trigger in &scheduler.plan().triggers {
+            let settled = scheduler.settled_at(trigger.source);
+            let is_cleared = settled.is_some_and(|at| end.saturating_sub(at) > CLEANUP_TIMEOUT);
+            if scheduler.state().step(trigger.source).changed && !is_cleared {
+                sources.push(trigger.source);
+            }
+        }
+        Unsettled(sources)
+    }
+
+    pub(super) fn note(&mut self, plan: &Plan, event: &Event) {
+        if let Event::StepDone { step, changed: true, .. } = event
+            && plan.trigger(*step).is_some()
+        {
+            self.0.push(*step);
+        }
+    }
+
     /// Starts to remove the records of the changes that have taken effect.
-    pub(super) fn clear_settled_changes(&mut self) {
-        for source in std::mem::take(&mut self.pending_changes) {
-            if self.scheduler.settled_at(source).is_none() {
-                self.pending_changes.push(source);
+    pub(super) fn clear(&mut self, scheduler: &Scheduler, executor: &Arc<Executor>, tasks: &mut JoinSet<()>) {
+        for source in std::mem::take(&mut self.0) {
+            if scheduler.settled_at(source).is_none() {
+                self.0.push(source);
                 continue;
             }
 
-            let executor = self.executor.clone();
-            self.tasks.cleaning.spawn(async move {
+            let executor = executor.clone();
+            tasks.spawn(async move {
                 let clock = &*executor.session.ports.clock;
                 within(clock, CLEANUP_TIMEOUT, executor.clear_pending_change(source)).await;
             });
         }
     }
-}
-
-/// Returns the changes whose records a previous process may have left. Its journal ends at the time `end`.
-pub(super) fn of_journal(scheduler: &Scheduler, end: u64) -> Vec<StepId> {
-    let mut sources = Vec::new();
-    for trigger in &scheduler.plan().triggers {
-        let is_cleared =
-            scheduler.settled_at(trigger.source).is_some_and(|at| end.saturating_sub(at) > CLEANUP_TIMEOUT);
-        if scheduler.state().step(trigger.source).changed && !is_cleared {
-            sources.push(trigger.source);
-        }
-    }
-    sources
 }

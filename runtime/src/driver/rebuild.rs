@@ -15,12 +15,14 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::action::{Actions, Check, Progress};
 use crate::port::Clock;
 use crate::session::Session;
+use engine::check::is_pending;
 use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::{Awaited, Class, Failure, Reason};
 use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
 
 use super::executor::{Calls, Executor};
+use super::pending_changes::Unsettled;
 use super::{millis, within};
 
 /// The time in which work that has just started takes its first step, in milliseconds.
@@ -50,6 +52,8 @@ pub async fn rebuild(
     let mut under_way =
         UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new(), started: started_attempts(events) };
     let mut failed = Vec::new();
+    let mut unsettled = Unsettled::of(&scheduler, events.first().map_or(0, |(at, _)| *at));
+    let mut cleaning = JoinSet::new();
 
     for (at, event) in events {
         // A resume means that the earlier process has ended. The time of the run continues from its last event.
@@ -94,6 +98,8 @@ pub async fn rebuild(
         }
 
         // Start the work that followed the event in the original run.
+        unsettled.note(&executor.plan, event);
+        unsettled.clear(&scheduler, &executor, &mut cleaning);
         let operations = match event {
             Event::RunResumed { .. } => followed_work(&scheduler),
             event => Vec::from_iter(operation_of(event, &scheduler, &not_to_repeat)),
@@ -105,6 +111,7 @@ pub async fn rebuild(
     }
 
     under_way.end_process().await;
+    while cleaning.join_next().await.is_some() {}
     let regressions = &scheduler.state().node_tests.cluster.regressed;
     if let Some(tests) = &executor.node_tests
         && !regressions.is_empty()
@@ -431,7 +438,9 @@ async fn repeat(
         Operation::Probe(step, attempt) => {
             executor.check(executor.step(step, attempt, calls?)?).await.map(drop)
         }
+        Operation::Start { before, .. } if is_pending(&before) => Ok(()),
         Operation::Start { step, attempt, before } => {
+            executor.record_pending_change(step).await;
             let job = executor.step(step, attempt, calls?)?;
             let before = executor.session.secrets.restore_state(before)?;
             let progress = match job.start(&before).await {
@@ -458,7 +467,9 @@ async fn repeat(
         Operation::Undo { step, attempt, before, drain, is_drained, unfinished, health, .. } => {
             executor.await_unfinished(step, attempt, unfinished).await?;
             executor.await_health(step, attempt, health, &calls).await?;
-            executor.undo(step, attempt, calls, &before, drain, is_drained).await
+            executor.undo(step, attempt, calls, &before, drain, is_drained).await?;
+            executor.clear_undone_change(step).await;
+            Ok(())
         }
         // No event has their results.
         operation @ (Operation::Clean { .. } | Operation::DrainAgain { .. }) => {
