@@ -234,11 +234,9 @@ async fn a_node_leaves_the_load_balancers_when_its_endpoints_have_moved_or_are_g
 
 #[tokio::test(start_paused = true)]
 async fn after_its_drain_a_node_leaves_only_if_another_one_serves() {
-    let playbook = REBOOT.replace("reboot always=true", "soak 5m");
     for (endpoints, leaves) in [(vec!["w1", "w2"], true), (vec![], false)] {
-        let trial = Trial::of(&playbook, &shape(3, &[]), &[], |world| add_ingress(world, &["w1"])).await;
-        let later = trial.world(|world| world.clock.now()) + Duration::from_secs(180);
-        trial.when(move |world| world.clock.now() > later, move |world| set_endpoints(world, &endpoints));
+        let trial = Trial::prepared(&shape(3, &[]), &[], |world| add_ingress(world, &["w1"])).await;
+        trial.when(|world| !world.nodes["w1"].up, move |world| set_endpoints(world, &endpoints));
         let seen = trial.follow(excluded);
         assert_eq!(trial.begin().await, Outcome::Done);
         assert_eq!(lock(&seen).concat().contains(&"w1"), leaves);
