@@ -315,6 +315,9 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         let state = past.map_or("are missing".to_string(), |when| format!("were missing {when}"));
         let text = format!("Pods {state}: {}.", first_of(&earlier));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
+    } else if !is_over && run.failures().iter().any(|(_, failed)| failed.failure.is_regression) {
+        // Ready pods prove nothing while the network is down.
+        sentences.push(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
     } else if lacking.is_empty() && sees_now && !is_over {
         sentences.push(match past {
             Some(when) => format!("No application lacked pods {when}."),

@@ -143,7 +143,7 @@ async fn compare_each_witness(cx: &Context, tester: &Tester, tests: &[&str]) -> 
             }
         }
         if let Some(first) = regressions.first_mut() {
-            first.finding.text = format!("on {}, {}", node.name, first.finding.text);
+            first.finding.text = format!("tested from {}, {}", node.name, first.finding.text);
             return Ok(regressions);
         }
     }
