@@ -1,5 +1,6 @@
 //! Prints what a user can do next with a run, and which of its files have changed.
 
+use operations::advice::addons::unapplied_correction;
 use operations::advice::next_command::{
     accepting, explanation, for_person, for_run, node_rollbacks, proposals, verb_for_person,
 };
@@ -234,6 +235,9 @@ pub(crate) fn report_changed_files(cli: &Cli, saved: &RunRecord) {
 /// Reports that the playbook of a run has changed since the run started, and proposes a new run with the new text.
 pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
     report_changed_files(cli, saved);
+    if let Some(warning) = unapplied_correction(saved) {
+        cli.console.warn_always(&one_line(&warning));
+    }
 
     let Some(args) = load_run_options(&saved.folder).map(RunOptions::corrected) else { return };
     // A pipe cannot be read again.

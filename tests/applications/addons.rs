@@ -55,6 +55,12 @@ fn the_upgrade_ends_without_a_manifest_that_breaks_one_node() {
 }
 
 #[test]
+fn a_resume_says_that_a_correction_needs_the_undo() {
+    let kup = paused("--fault F82@w1").with("cni.yaml", BROKEN.replace("eth1", "eth2"));
+    kup.run("resume --yes").exits(3).says("does not apply later edits");
+}
+
+#[test]
 fn a_killed_undo_continues() {
     let kup = paused("--fault F82@w2");
     kup.run(UNDO).exits(0);

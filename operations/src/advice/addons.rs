@@ -52,6 +52,20 @@ pub(super) fn skips(saved: &RunRecord) -> Vec<Proposal> {
     commands
 }
 
+/// Warns if a resumed run will not apply a corrected file, because its step is done.
+pub fn unapplied_correction(saved: &RunRecord) -> Option<String> {
+    let addons = &saved.state().node_tests.cluster.addons;
+    let addon = addons.iter().copied().find(|id| {
+        let is_done = saved.state().step(*id).state == StepState::Done;
+        is_done && saved.scheduler().can_roll_back_step(*id) && saved.has_changed_file(*id)
+    })?;
+    Some(format!(
+        "`{}` is done, so the run does not apply later edits; to apply them, first run `{}`",
+        saved.plan().step(addon).short_text(),
+        rollback(saved, addon).line(saved)
+    ))
+}
+
 /// Returns the last part of a step's key if that is unique, because the whole key contains the manifest's path.
 fn short_key(saved: &RunRecord, id: StepId) -> String {
     let key = saved.plan().step(id).key.as_str();

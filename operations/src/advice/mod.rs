@@ -1,6 +1,6 @@
 //! The commands that kup proposes. They follow from remedies and from the state of a run, and never from a sentence.
 
-pub(crate) mod addons;
+pub mod addons;
 pub mod before_run;
 pub mod next_command;
 pub(crate) mod release;

@@ -300,6 +300,13 @@ impl RunRecord {
         paths.filter(|path| local_files::has_changed(files, &self.stored.playbook_dir, path)).collect()
     }
 
+    /// Returns whether a step reads one of these files.
+    pub(crate) fn has_changed_file(&self, id: StepId) -> bool {
+        let plan = self.plan();
+        let own = Vec::from_iter(local_files::of_step(&plan.files, plan.step(id)));
+        self.changed_files().iter().any(|path| own.contains(path))
+    }
+
     /// Returns the local files of the steps that have failed. A person may repair them, also in a run with `--plan`.
     fn files_of_failed_steps(&self) -> BTreeSet<&str> {
         let plan = self.plan();

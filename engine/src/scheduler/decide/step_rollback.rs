@@ -75,7 +75,8 @@ impl Scheduler {
         let Some(step) = self.state.step_rollback else { return false };
         if self.state.step(step).state == StepState::Undone {
             if let AfterStop::Pause(reason) = &mut self.run.after_stop {
-                *reason = format!("`{}` is undone", self.plan.step(step).short_text());
+                let addon = self.plan.step(step).short_text();
+                *reason = format!("`{addon}` is undone; correct or skip it before you resume");
             }
             return false;
         }
