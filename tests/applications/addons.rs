@@ -61,6 +61,13 @@ fn a_resume_says_that_a_correction_needs_the_undo() {
 }
 
 #[test]
+fn one_broken_node_of_many_stops_the_run() {
+    let upgrade = UPGRADE.replace("1+2", "1+7");
+    let kup = Kup::new().with("cni.yaml", BROKEN);
+    kup.run(&format!("{upgrade} --fault F82@w2")).exits(3).says("tests fail on w2").says("--step");
+}
+
+#[test]
 fn a_killed_undo_continues() {
     let kup = paused("--fault F82@w2");
     kup.run(UNDO).exits(0);

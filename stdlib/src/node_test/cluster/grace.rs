@@ -99,16 +99,26 @@ pub(super) async fn compare(
         suspects.note(&round.regressions);
         if suspects.0.is_empty() {
             // The operator of a CNI restarts its DaemonSet only after its own rollout.
-            if tester.follows_addon()
-                && let Some(name) = round.rolling_daemon_set()
+            if !tester.follows_addon() {
+                round.rolling_daemon_sets.clear();
+            }
+            let rolling = round.rolling_daemon_sets.iter().find(|(_, is_automatic)| **is_automatic);
+            if waited < GRACE
+                && let Some((name, _)) = rolling
             {
-                if waited < GRACE {
-                    waiting(Reason::from(format!("{name} is still rolling out")));
-                    expected.extend(baseline.get(TEST).map(|tests| (TEST.to_string(), tests.clone())));
-                    clock.sleep(usual_pause).await;
-                    continue;
-                }
-                warnings.push(format!("{name} was still rolling out when kup tested the add-on"));
+                waiting(Reason::from(format!("{name} is still rolling out")));
+                expected.extend(baseline.get(TEST).map(|tests| (TEST.to_string(), tests.clone())));
+                clock.sleep(usual_pause).await;
+                continue;
+            }
+
+            for (name, is_automatic) in &round.rolling_daemon_sets {
+                let why = if *is_automatic {
+                    "it was still rolling out"
+                } else {
+                    "its update strategy is OnDelete"
+                };
+                warnings.push(format!("{name} is not fully tested, because {why}; run std/validate when all its pods are updated"));
             }
             return Ok(Round { warnings, ..round });
         }

@@ -3,11 +3,13 @@
 //!
 //! ```text
 //! round        one comparison: `workloads`, `api_services`, `test_pod` and admission
+//! all_nodes    the test pod on every node, around a manifest or chart
 //! grace        repeats it while a regression may still heal
 //! pause        the failure, with the steps that came before it
 //! unresolved   the record of regressions for the run after an abort
 //! ```
 
+mod all_nodes;
 mod api_services;
 mod grace;
 mod pause;
@@ -38,7 +40,7 @@ use crate::verb::*;
 // The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
 const API_SERVICE: &str = "api-service";
 const ADMISSION: &str = "admission";
-/// The tests that have passed on each sampled node. Only a run with add-ons has this group.
+/// The tests that have passed on each node. Only a run with add-ons has this group.
 const WITNESS: &str = "witness";
 
 /// The checkpoints of one process of a run.
@@ -175,6 +177,7 @@ impl Tester {
     async fn take_baseline(&self, cx: &Context) -> Result<()> {
         let read = async {
             let (mut baseline, mut warnings) = retried(&cx.ports, || round::baseline(cx, self)).await?;
+            all_nodes::add_to_baseline(cx, self, &mut baseline).await?;
             policy::warn_if_blocked(cx, self, &baseline).await;
             let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
             self.warn(cx, warnings);

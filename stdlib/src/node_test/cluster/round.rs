@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
 
-use super::{ADMISSION, API_SERVICE, Regression, WORKLOAD, api_services, test_pod, untested, workloads};
+use super::{
+    ADMISSION, API_SERVICE, Regression, WORKLOAD, all_nodes, api_services, test_pod, untested, workloads,
+};
 use crate::applications::Watch;
 use crate::applications::admission::{self, Admission};
 use crate::node_test::Tester;
@@ -23,6 +25,8 @@ pub(super) struct Round {
     pub(super) updated: Facts,
     /// The workloads whose pod template has changed.
     pub(super) rolled_out: BTreeSet<String>,
+    /// The DaemonSets among them that are not complete, each with whether it replaces its pods by itself.
+    pub(super) rolling_daemon_sets: BTreeMap<String, bool>,
     /// The namespaces with a workload that is down for a known, harmless reason.
     pub(super) excused_namespaces: BTreeSet<String>,
     /// The number of pods that the regressed workloads lack.
@@ -74,7 +78,10 @@ impl Round {
             test_pod::compare(cx, tester, expected),
             Box::pin(Round::of_objects(cx, expected))
         );
-        let (of_pod, mut round) = (of_pod?, round?);
+        let (mut of_pod, mut round) = (of_pod?, round?);
+        if of_pod.regressions.is_empty() {
+            of_pod.regressions = all_nodes::compare(cx, tester, expected).await?;
+        }
 
         // A broken network or scheduler explains the rest, so it comes first.
         let all = [of_pod.regressions, std::mem::take(&mut round.regressions)].concat();
@@ -92,12 +99,6 @@ impl Round {
             }
         }
         Ok(round)
-    }
-
-    /// Returns a DaemonSet whose new pod template has not reached all nodes.
-    pub(super) fn rolling_daemon_set(&self) -> Option<&String> {
-        let mut daemon_sets = self.rolled_out.iter().filter(|name| name.contains("/DaemonSet/"));
-        daemon_sets.find(|name| facts::get(&self.updated, WORKLOAD, name).is_none())
     }
 
     async fn of_objects(cx: &Context, expected: &Facts) -> Result<Round> {

@@ -1,15 +1,13 @@
 //! Lets the scheduler place a test pod, and runs the node test's network probes in it. A test has regressed only if no witness
 //! passes it, because a fault of one node is the business of its node test.
-//! An add-on changes all nodes without such a test, so after it each witness must work as before.
 
 use std::collections::BTreeMap;
 
-use engine::checkpoint::is_addon;
 use engine::node_test::Facts;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::round::Round;
-use super::{Regression, WITNESS, untested};
+use super::{Regression, untested};
 use crate::finding::CLUSTER_REGRESSION;
 use crate::health::blame::SCHEDULER_HINT;
 use crate::node_test::facts::{
@@ -33,9 +31,7 @@ const CANDIDATES: usize = 5;
 pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
     let mut results = Facts::new();
     let mut gaps = Vec::new();
-    let plan = &tester.plan;
-    let has_addons = plan.ids().any(|id| is_addon(plan, id) && plan.step(id).changes());
-    for node in candidates(cx, tester).into_iter().take(if has_addons { CANDIDATES } else { WITNESSES }) {
+    for node in candidates(cx, tester).into_iter().take(WITNESSES) {
         let Some(mut look) = try_on(cx, node).await? else { continue };
         // A test that failed by chance would be missing from all comparisons.
         if gaps.is_empty()
@@ -51,13 +47,10 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
                 facts::set(&mut results, TEST, test, result);
             }
         }
-        if has_addons {
-            facts::set(&mut results, WITNESS, &node.name, passed(&look.facts).join(" "));
-        }
         let is_complete = look.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
         gaps = look.untested;
         gaps.extend(look.unknown.iter().map(|(fact, why)| look::untested(subject_of(fact), why)));
-        if (is_complete && !has_addons) || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
+        if is_complete || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
             break;
         }
     }
@@ -78,13 +71,6 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 #[runtime::boxed]
 pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
     let mut open = passed(expected);
-    if tester.follows_addon() {
-        let regressions = compare_each_witness(cx, tester, &open).await?;
-        if !regressions.is_empty() {
-            return Ok(Round { regressions, ..Round::default() });
-        }
-    }
-
     let mut failed = BTreeMap::new();
     let mut unknown = None;
     let mut gaps: Vec<String> = Vec::new();
@@ -123,35 +109,12 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
     Ok(round)
 }
 
-fn passed(results: &Facts) -> Vec<&'static str> {
+pub(super) fn passed(results: &Facts) -> Vec<&'static str> {
     TESTS.into_iter().filter(|test| facts::get(results, TEST, test) == Some(OK)).collect()
 }
 
-/// Returns the regressions of the first node that fails tests which it passed in the baseline.
-async fn compare_each_witness(cx: &Context, tester: &Tester, tests: &[&str]) -> Result<Vec<Regression>> {
-    let witnesses =
-        tester.notes().cluster.baseline.as_ref().and_then(|baseline| baseline.get(WITNESS).cloned());
-    let witnesses = witnesses.unwrap_or_default();
-    for node in candidates(cx, tester) {
-        let Some(before) = witnesses.get(&node.name).filter(|_| !tests.is_empty()) else { continue };
-        let Some(look) = try_on(cx, node).await? else { continue };
-
-        let mut regressions = Vec::new();
-        for test in before.split(' ').filter(|test| tests.contains(test)) {
-            if facts::get(&look.facts, TEST, test) != Some(OK) {
-                regressions.extend(regression(cx, node, &look, test));
-            }
-        }
-        if let Some(first) = regressions.first_mut() {
-            first.finding.text = format!("tested from {}, {}", node.name, first.finding.text);
-            return Ok(regressions);
-        }
-    }
-    Ok(Vec::new())
-}
-
 /// Returns the regression of a test that has not passed, unless it could not run or a user has accepted it for this node.
-fn regression(cx: &Context, node: &Node, look: &Look, test: &str) -> Option<Regression> {
+pub(super) fn regression(cx: &Context, node: &Node, look: &Look, test: &str) -> Option<Regression> {
     let loss = compare::failed_test(test, facts::get(&look.facts, TEST, test)?);
     if outcome::is_accepted(cx, node, &loss) {
         return None;
@@ -185,7 +148,7 @@ fn candidates<'c>(cx: &'c Context, tester: &Tester) -> Vec<&'c Node> {
 }
 
 /// Runs the tests on a node. Returns `None` if it is out of service or does not answer.
-async fn try_on(cx: &Context, node: &Node) -> Result<Option<Look>> {
+pub(super) async fn try_on(cx: &Context, node: &Node) -> Result<Option<Look>> {
     let kube = api::client(&cx.ports)?;
     let live = if_available(api::find_live_node(&kube, &node.name).await)?.flatten();
     if live.is_none_or(|live| !live.is_ready() || live.is_unschedulable) {

@@ -39,6 +39,8 @@ struct Spec {
     replicas: Option<u32>,
     selector: LabelSelector,
     template: Template,
+    #[serde(rename = "updateStrategy")]
+    update_strategy: Json,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -71,6 +73,7 @@ pub(super) struct Workload {
     /// Whether all its pods are Ready and have that template.
     is_complete: bool,
     is_daemon_set: bool,
+    is_on_delete: bool,
     is_ignored: bool,
     selector: LabelSelector,
     /// Why its controller cannot create pods.
@@ -122,6 +125,7 @@ impl Workload {
             ])),
             is_complete: is_updated && status.ready_replicas >= wanted,
             is_daemon_set,
+            is_on_delete: spec.update_strategy["type"] == "OnDelete",
             is_ignored: annotations::ignores(api::annotation(&metadata, annotations::HEALTH)),
             refusal: failure.and_then(|condition| condition["message"].as_str()).map(str::to_string),
             selector: spec.selector,
@@ -242,6 +246,8 @@ fn find_degraded<'w>(
             excuse(round, name, workload.count.ready);
             if workload.is_complete {
                 facts::set(&mut round.updated, WORKLOAD, name, workload.fact());
+            } else if workload.is_daemon_set {
+                round.rolling_daemon_sets.insert(name.clone(), !workload.is_on_delete);
             }
             continue;
         }
