@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::applications::{NO_TRAFFIC, Traffic};
+use engine::event::Outcome;
 use operations::one_line;
 use operations::record::run_record::RunRecord;
 
@@ -51,6 +52,13 @@ fn failed_nodes(saved: &RunRecord) -> BTreeSet<String> {
             nodes.insert(node.to_string());
         }
     }
+
+    // A complete rollback has repaired its nodes, unless it returned one only to end an outage.
+    let rolled_back = saved.scheduler().rolled_back_nodes();
+    nodes.retain(|node| {
+        let is_back = saved.outcome() == Some(Outcome::Compensated) || rolled_back.contains(&node.as_str());
+        !is_back || saved.state().node_tests.returned.contains(node)
+    });
     nodes.retain(|node| !saved.summary().gone.contains(node));
     nodes
 }

@@ -253,6 +253,9 @@ async fn a_pause_warns_of_a_failed_node_that_is_still_in_the_load_balancers() {
         let trial = Trial::of(FAILS, &shape(2, &[]), given, |world| add_ingress(world, &["w1"])).await;
         assert_eq!(trial.begin().await, Outcome::Paused);
         trial.status_has(&[STILL_RECEIVES, why]);
+
+        trial.expect(trial.roll_back().await, Outcome::Compensated);
+        trial.status_lacks(STILL_RECEIVES);
     }
 }
 
