@@ -267,3 +267,15 @@ async fn a_node_that_fails_its_test_without_a_drain_still_receives_traffic() {
     trial.expect(trial.begin().await, Outcome::Paused);
     trial.status_has(&[STILL_RECEIVES]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded() {
+    let trial = Trial::prepared(&shape(3, &[]), &[], |world| add_ingress(world, &["w1", "w2"])).await;
+    let trial = trial.with_faults("F71@w1").await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+
+    trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+    trial.expect(trial.resume().await, Outcome::Paused);
+    trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
+    trial.expect(trial.accept("not-recovered@shop/Service/ingress").await, Outcome::Done);
+}

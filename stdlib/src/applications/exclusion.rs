@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 
 use engine::applications::{Noted, Traffic};
+use engine::claim::Name;
+use engine::plan::Step;
 
 use super::Watch;
 use super::traffic::{Balancers, Group, Others};
 use crate::api::{LiveNode, NO_TRAFFIC};
+use crate::finding::NOT_RECOVERED;
 use crate::scheduling::marks;
 use crate::verb::*;
 
@@ -55,6 +58,35 @@ impl Watch {
             }
         }
         Ok(self.state().excluded_at.remove(node))
+    }
+
+    /// Warns if the reboot of an empty node will take a Service down, as with the last pod of an ingress DaemonSet. Fails if the run
+    /// has excluded nodes, which the user may have counted on.
+    pub(crate) async fn check_last_serving_node(&self, cx: &Context, node: &str) -> Result<()> {
+        let reboots = |step: &Step| step.changes() && Name::Kernel.subject_in(&step.ensures) == Some(node);
+        if self.needed_by(node).is_none() || !self.plan.steps.iter().any(reboots) {
+            return Ok(());
+        }
+        let mut groups = self.current_groups().await?.unwrap_or_default();
+        groups.retain(Group::is_limited);
+        let Some(service) = self.group_that_needs(node, &groups, &mut Others::staying()).await? else {
+            return Ok(());
+        };
+
+        let text =
+            format!("only {node} can serve the LoadBalancer Service {service}, so a reboot takes it down");
+        let place = service.replace('/', "/Service/");
+        let finding =
+            NOT_RECOVERED.at(&place, &text).with_hint("repair the excluded nodes, and run std/release");
+        let goes_back = self.state().notes.goes_back || cx.repairs_node;
+        let may_continue =
+            goes_back || self.settings.only_warns_at(node) || cx.accepted.contains(&finding.name());
+        if may_continue || cx.inventory.excluded.is_empty() {
+            warn_in_step(text);
+            return Ok(());
+        }
+        let failure = Failure { findings: vec![finding.clone()], pauses: true, ..Failure::last(text) };
+        Err(failure.with_hint(finding.hint).blaming(Culprit::workload(place).lasting().blocking(node)))
     }
 
     /// Keeps applying the rule to all drained nodes.

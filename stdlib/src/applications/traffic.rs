@@ -51,6 +51,11 @@ impl Group {
         self.is_down && self.service == service
     }
 
+    /// Returns whether only some nodes can serve the Service.
+    pub(super) fn is_limited(&self) -> bool {
+        self.nodes.is_some() && !self.is_down
+    }
+
     fn has(&self, node: &str) -> bool {
         self.nodes.as_ref().is_none_or(|nodes| nodes.contains(node))
     }

@@ -41,6 +41,12 @@ pub(super) async fn leave_late(
     delay_pods(cx, node, work, &pods).await
 }
 
+/// Checks that the load balancers can do without an empty node.
+pub(super) async fn check_spare(cx: &Context, node: &str) -> Result<()> {
+    let Some(watch) = Watch::of(cx) else { return Ok(()) };
+    Box::pin(watch.check_last_serving_node(cx, node)).await
+}
+
 /// Makes the last decision for a drain whose earlier attempt has emptied the node. Such a drain ends with its check.
 pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
     let Some(watch) = Watch::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };

@@ -94,6 +94,7 @@ impl Action for Drain {
             return Ok(pending(&work.to_value(), reason, Duration::ZERO));
         }
         if work.pods.is_empty() && work.leaves_balancers.is_none() {
+            balancer_wait::check_spare(cx, name).await?;
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
         Ok(pending(&work.to_value(), evictions(work.total), Duration::ZERO))
@@ -300,7 +301,13 @@ async fn finish(
     let why = match api::find_live_node(kube, node).await? {
         Some(object) if !object.is_unschedulable => format!("someone has uncordoned {node}"),
         Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
-        Some(_) | None => return volumes::wait(cx, kube, node, work, now).await,
+        Some(_) | None => {
+            let awaited = volumes::wait(cx, kube, node, work, now).await?;
+            if awaited.is_none() {
+                balancer_wait::check_spare(cx, node).await?;
+            }
+            return Ok(awaited);
+        }
     };
     let awaited = begin_drain(cx, kube, node, work).await?;
     Ok(awaited.or_else(|| Some(format!("{why}, so its drain begins again").into())))
