@@ -68,6 +68,15 @@ fn one_broken_node_of_many_stops_the_run() {
 }
 
 #[test]
+fn a_daemon_set_that_matches_no_node_stops_the_run() {
+    let manifest = BROKEN.replace("hostNetwork: true", "nodeSelector: { os: linus }");
+    let playbook = "use std/addon\nplaybook \"CNI\"\nstage cni { upgrade addon \"cni.yaml\" }\n";
+    let kup = Kup::new().with("cni.yaml", manifest).with("p.kup", playbook);
+    kup.run("run p.kup --sim 1+2@v1.33.4 --yes").exits(3).says("matches no node");
+    kup.run(UNDO).exits(0);
+}
+
+#[test]
 fn a_killed_undo_continues() {
     let kup = paused("--fault F82@w2");
     kup.run(UNDO).exits(0);

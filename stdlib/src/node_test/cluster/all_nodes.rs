@@ -44,7 +44,7 @@ pub(super) async fn add_to_baseline(cx: &Context, tester: &Tester, baseline: &mu
 }
 
 /// An edit of one field does not justify a pod on each node.
-fn is_manifest_or_chart(plan: &Plan, id: StepId) -> bool {
+pub(super) fn is_manifest_or_chart(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
     is_addon(plan, id)
         && step.changes()

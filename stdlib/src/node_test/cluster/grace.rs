@@ -133,7 +133,7 @@ pub(super) async fn compare(
             fewest_missing = round.missing_pods;
             last_progress = now;
         }
-        let is_over = now >= last_progress + grace_time(tester, &suspects);
+        let is_over = now >= last_progress + grace_time(tester, &suspects, round.missing_pods);
         // A user can abort the run while it waits.
         if is_over || round.regressions.len() > saved {
             tester.remember(cx, &round.regressions).await;
@@ -150,12 +150,12 @@ pub(super) async fn compare(
 }
 
 /// While a workload restarts, the API or the webhook that it serves gets the same time.
-fn grace_time(tester: &Tester, suspects: &Suspects) -> Duration {
+fn grace_time(tester: &Tester, suspects: &Suspects, missing_pods: u32) -> Duration {
     let of_workloads = match tester.plan.applications.as_ref().map(|settings| settings.recovery_timeout) {
         None | Some(0) => WORKLOAD_GRACE,
         Some(timeout) => Duration::from_millis(timeout),
     };
-    // No workload recovers while an add-on keeps the network down.
-    let is_outage = suspects.has_group(TEST) && tester.follows_addon();
+    // No workload recovers while an add-on keeps the network down, or if it wants no pods.
+    let is_outage = (suspects.has_group(TEST) || missing_pods == 0) && tester.follows_addon();
     if suspects.has_group(WORKLOAD) && !is_outage { of_workloads } else { GRACE.min(of_workloads) }
 }

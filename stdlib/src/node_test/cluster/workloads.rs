@@ -10,6 +10,7 @@ use kube::api::{Api, ListParams, ObjectMeta};
 use kube::core::Selector;
 use serde_json::value::RawValue;
 
+use super::all_nodes::is_manifest_or_chart;
 use super::round::Round;
 use super::{Regression, WORKLOAD};
 use crate::applications::baseline::Reported;
@@ -18,7 +19,7 @@ use crate::finding::NOT_RECOVERED;
 use crate::health::blame::find_unready;
 use crate::health::pod::not_ready_anywhere;
 use crate::host::hash;
-use crate::node_test::facts;
+use crate::node_test::{Tester, facts};
 use crate::verb::*;
 
 /// How many regressed workloads get their cause, which costs a few requests each.
@@ -183,6 +184,7 @@ pub(super) async fn compare(
     now: &Workloads,
     round: &mut Round,
 ) -> Result<()> {
+    find_emptied(cx, before, now, round);
     let degraded = find_degraded(cx, before, now, round);
     if degraded.is_empty() {
         return Ok(());
@@ -212,6 +214,36 @@ pub(super) async fn compare(
         round.missing_pods += needed - ready;
     }
     Ok(())
+}
+
+/// Finds the DaemonSets that the run's own manifest or chart has left without a node. Their rollout counts as complete.
+fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads, round: &mut Round) {
+    let Some(tester) = Tester::of(cx) else { return };
+    let addons = tester.notes().cluster.addons.clone();
+    let follows_manifest =
+        !addons.is_empty() && addons.iter().all(|id| is_manifest_or_chart(&tester.plan, *id));
+
+    for (name, fact) in before {
+        let Some(workload) = now.get(name).filter(|found| found.is_daemon_set && found.count.wanted == 0)
+        else {
+            continue;
+        };
+        // With the same template, its nodes have left.
+        let before = Before::read(fact);
+        if before.count.ready == 0 || workload.is_ignored || workload.generation == before.generation {
+            continue;
+        }
+        if !follows_manifest {
+            facts::set(&mut round.updated, WORKLOAD, name, workload.fact());
+            continue;
+        }
+
+        let text =
+            format!("{} matches no node, and had {} before", title(name), count(before.count.ready, "pod"));
+        let finding =
+            NOT_RECOVERED.at(name, text).with_hint("check its nodeSelector, affinity and tolerations");
+        round.regressions.push(Regression { fact: (WORKLOAD, name.clone()), finding });
+    }
 }
 
 /// A workload with fewer Ready pods than it needs.
