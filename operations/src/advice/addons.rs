@@ -19,6 +19,14 @@ pub(crate) fn rollbacks(saved: &RunRecord) -> Vec<Proposal> {
     commands
 }
 
+/// Returns the undo of an add-on whose rollout was interrupted without a known problem. It is not the first choice.
+pub(super) fn rollback_during_rollout(saved: &RunRecord) -> Option<Proposal> {
+    let addon = *saved.state().node_tests.cluster.addons.last()?;
+    let wait = saved.state().step(rollout_wait(saved.plan(), addon)?);
+    let is_open = matches!(wait.state, StepState::Running { .. }) && !is_suspect(saved, addon);
+    (is_open && saved.scheduler().can_roll_back_step(addon)).then(|| rollback(saved, addon))
+}
+
 fn is_suspect(saved: &RunRecord, addon: StepId) -> bool {
     let state = saved.state();
     let wait = rollout_wait(saved.plan(), addon);

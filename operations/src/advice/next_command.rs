@@ -226,6 +226,7 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
         commands.extend(with_other_settings(saved));
     }
     commands.extend(addons::skips(saved));
+    commands.extend(addons::rollback_during_rollout(saved));
 
     let without = culprits::workers_to_leave_out(saved);
     if without.is_empty() {
