@@ -168,7 +168,12 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let (object, tools, missing_right) =
-        futures::try_join!(in_api::node(&kube, &node.name), Tools::of(&host), pod::missing_right(&kube))?;
+        futures::join!(in_api::node(&kube, &node.name), Tools::of(&host), pod::missing_right(&kube));
+    let (object, tools) = (object?, tools?);
+
+    // Without an image there is no pod, so a failed permission check does not matter.
+    let image = tools.image(&object, &Facts::new());
+    let missing_right = if image.is_some() { missing_right? } else { missing_right.or_log().flatten() };
 
     let mut look = Look::default();
     match &tools.error {
@@ -176,7 +181,7 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
         None if tools.enters_pods() => {}
         None => look.cannot_test("Services and DNS", "kup needs a login, bash and nsenter on a node"),
     }
-    let (Some(image), None) = (tools.image(&object, &Facts::new()), &missing_right) else {
+    let (Some(image), None) = (image, &missing_right) else {
         look.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));
         return Ok(look);
     };
