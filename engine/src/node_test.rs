@@ -74,6 +74,10 @@ pub struct Notes {
     /// The last test that has started on each node, until the node passes.
     last_tests: BTreeMap<String, StepId>,
     left_out: BTreeSet<String>,
+    /// The baselines of the nodes that have passed, for the test after the undo of the user's changes.
+    for_rollback: BTreeMap<String, Facts>,
+    /// The nodes that have this baseline again, until they are uncordoned.
+    restored: BTreeSet<String>,
 }
 
 impl Notes {
@@ -109,6 +113,28 @@ impl Notes {
                 }
             }
             Event::StepDone { step, .. } => self.step_done(plan, *step),
+            Event::UndoStarted { step, .. } => {
+                if let Some(node) = service::kept_out(plan.step(*step))
+                    && let Some(facts) = self.for_rollback.get(node)
+                    && !self.before.contains_key(node)
+                {
+                    let before = Before {
+                        facts: facts.clone(),
+                        may_be_edited: true,
+                        has_begun: true,
+                        has_failed: false,
+                    };
+                    self.before.insert(node.to_string(), before);
+                    self.restored.insert(node.to_string());
+                }
+            }
+            Event::UndoDone { step } => {
+                if let Some(node) = service::kept_out(plan.step(*step))
+                    && self.restored.remove(node)
+                {
+                    self.before.remove(node);
+                }
+            }
             // A rollback can still return a node that was left out, and tests it first.
             Event::StepSkipped { step, .. } => {
                 if let Some(node) =
@@ -193,7 +219,11 @@ impl Notes {
     fn step_done(&mut self, plan: &Plan, id: StepId) {
         let step = plan.step(id);
         if let Some(node) = step.tested_node() {
-            self.before.remove(node);
+            if let Some(before) = self.before.remove(node)
+                && plan.steps_beside(id).any(|other| plan.needs_replay(other))
+            {
+                self.for_rollback.entry(node.to_string()).or_insert(before.facts);
+            }
             self.passed.insert(node.to_string());
         }
         // Another machine can join under this name.

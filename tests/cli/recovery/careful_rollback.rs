@@ -61,6 +61,15 @@ fn a_stopped_service_starts_with_its_restored_file() {
 }
 
 #[test]
+fn the_node_test_of_a_rollback_has_the_baseline_of_the_run() {
+    let kup = run("1+2@v1.36.8", &[&each("workers", &["drain", FILE, "uncordon"])], 0);
+    let events = kup.run("rollback --yes --json").exits(0).json();
+    let tests: Vec<_> = events.iter().filter(|event| event["type"] == "node_tested").collect();
+    assert_eq!(tests.len(), 2);
+    assert!(tests.iter().all(|test| !test.to_string().contains("no baseline")), "{tests:?}");
+}
+
+#[test]
 fn a_failed_wait_protects_the_next_node_until_a_user_skips_it() {
     let kup =
         run("1+2@v1.36.8", &[&each("workers", &[FILE, r#"wait until "cat /etc/a" { timeout 1m }"#])], 0);
