@@ -1,7 +1,7 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
 use dsl::program::Kind;
-use engine::plan::StepId;
+use engine::plan::{Step, StepId};
 use engine::problem::Failure;
 use engine::scheduler::{Scheduler, State, StepState};
 use indexmap::IndexMap;
@@ -40,7 +40,7 @@ impl FailureRows<'_> {
     /// Returns what is equal for the same failure on different nodes.
     pub(super) fn pattern(&self, step: StepId, failed: &FailedAttempt) -> String {
         let plan = self.scheduler.plan();
-        let how = how(self.scheduler.state(), self.summary, step, failed);
+        let how = how(plan.step(step), self.scheduler.state(), self.summary, step, failed);
         let text = format!("{} {how}: {}", plan.step(step).short_text(), root_cause(&failed.failure));
         without_node(&text, plan.subject(step).unwrap_or_default())
     }
@@ -48,7 +48,7 @@ impl FailureRows<'_> {
     /// Returns the first row of a failure, with `more` after its text.
     pub(super) fn title(&self, step: StepId, failed: &FailedAttempt, more: &str) -> String {
         let plan = self.scheduler.plan();
-        let how = how(self.scheduler.state(), self.summary, step, failed);
+        let how = how(plan.step(step), self.scheduler.state(), self.summary, step, failed);
         let room = self.rows.text_width().saturating_sub(how.len() + 1);
         let name = self.rows.layout.shorten(&one_line(&plan.step(step).short_text()), room);
 
@@ -170,8 +170,16 @@ pub(crate) fn root_cause(failure: &Failure) -> String {
 }
 
 /// Says what has become of a failed step.
-fn how(state: &State, summary: &RunSummary, step: StepId, failed: &FailedAttempt) -> &'static str {
+fn how(
+    what: &Step,
+    state: &State,
+    summary: &RunSummary,
+    step: StepId,
+    failed: &FailedAttempt,
+) -> &'static str {
     match (failed.attempt, state.step(step).state) {
+        (Attempt::LastUndo, _) if what.is_wait() => "failed in the rollback",
+        (_, StepState::Undone | StepState::UndoFailed) if what.is_wait() => "failed",
         (Attempt::LastUndo, _) => "cannot be undone",
         (_, StepState::Undone) => "failed, undone",
         (_, StepState::UndoFailed) => "failed, not undone",
@@ -182,7 +190,7 @@ fn how(state: &State, summary: &RunSummary, step: StepId, failed: &FailedAttempt
 }
 
 fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &str) -> Vec<String> {
-    let how = how(saved.state(), saved.summary(), step, failed);
+    let how = how(saved.plan().step(step), saved.state(), saved.summary(), step, failed);
     let name = one_line(&step_name(saved.plan(), step));
     let chain = cause::chain(&failed.failure);
     let last = format!("<- {}", root_cause(&failed.failure));

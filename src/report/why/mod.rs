@@ -272,6 +272,7 @@ impl Snapshot<'_> {
             }
 
             let what = match (failed.attempt, self.saved.state().step(step).state) {
+                (Attempt::LastUndo, _) if self.saved.plan().step(step).is_wait() => "failed in the rollback",
                 (Attempt::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
                 (_, StepState::Skipped) if !self.saved.summary().to_skip.contains(&step) => {
