@@ -111,8 +111,9 @@ impl Scheduler {
     fn may_expect_change(&self, wait: StepId, node: &str) -> bool {
         let plan = &self.plan;
         let step = plan.step(wait);
-        // On a drained worker, the node test shows its health.
-        if !step.later.is_empty() || (plan.drain_around(wait).is_some() && !self.servers.contains(node)) {
+        // On a drained worker, the node test shows its health. A read with retries usually verifies the change.
+        let verifies = plan.drain_around(wait).is_some() || !step.args.contains_key("every");
+        if !step.later.is_empty() || (verifies && !self.servers.contains(node)) {
             return true;
         }
 
