@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashSet};
 use dsl::program::Kind;
 use dsl::value::Value;
 
+use crate::claim::Name;
 use crate::plan::{Pair, Pairs, Plan, ScopeId, Step, StepId, Undo, service};
 use crate::scheduler::{Scheduler, StepState};
 
@@ -225,6 +226,11 @@ fn have_same_target(a: &Step, b: &Step) -> bool {
 
 /// The undo of a stop starts its service. So the files that the run changed just before the stop are restored first.
 fn restore_before_starts(plan: &Plan, visit: &mut [StepId]) {
+    // A reboot starts the service once more.
+    if visit.iter().any(|id| is_restart(plan, *id) && Name::Kernel.is_in(&plan.step(*id).ensures)) {
+        return;
+    }
+
     let mut stop: Option<usize> = None;
     for (index, id) in Vec::from(&*visit).into_iter().enumerate() {
         let step = plan.step(id);
