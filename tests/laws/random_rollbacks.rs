@@ -144,7 +144,8 @@ async fn state(run: &SimulatedRun) -> Vec<String> {
         for path in node.files.under("/etc/app").filter(|path| !path.contains("/.")) {
             state.push(format!("{name} {path} {:?}", node.files.text(path)));
         }
-        let agent = node.services.get("agent").map(|unit| (unit.active, unit.enabled));
+        // The simulator creates a service when a step first names it.
+        let agent = node.services.get("agent").map_or((true, true), |unit| (unit.active, unit.enabled));
         let labels = world.store.get("nodes", "", name).map(|node| node["metadata"]["labels"].to_string());
         state.push(format!("{name} {agent:?} {labels:?}"));
     }
