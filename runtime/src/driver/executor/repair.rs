@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::plan::StepId;
-use engine::problem::{Failure, Reason};
+use engine::problem::{Failure, Reason, culprit::LastingProblem};
 use engine::scheduler::Input;
 
 use super::{Calls, Executor, Job, guarded};
@@ -23,7 +23,9 @@ impl Executor {
     ) -> Result<(), Failure> {
         let Job { action, cx } = self.step(step, attempt, calls?)?;
         let before = self.session.secrets.restore_state(before.clone())?;
+        let mut lasting_problem = LastingProblem::default();
         while let Some(reason) = guarded(action.poll_undo(&cx, &before)).await? {
+            lasting_problem.note(&reason, cx.ports.clock.now())?;
             self.send(Input::Waiting(step, attempt, reason));
             cx.ports.clock.sleep(POLL_INTERVAL).await;
         }
