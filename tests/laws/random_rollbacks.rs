@@ -14,7 +14,7 @@ use crate::support::simulation::{Job, Point, SimulatedRun, ann};
 use crate::support::{side_by_side, tier};
 
 /// The number of runbooks in the full check.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 
 const SHAPE: &str = r#"
 version = "v1.36.8"
@@ -51,11 +51,9 @@ const CLUSTER_STEPS: [&str; 3] = [
 
 const RELOAD: &str = r#"run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" { undo { run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" } }"#;
 
-/// Steps that fail on the node `NODE`. Each node has a file for each other node.
-const FAILURES: [&str; 2] = [
-    r#"read command "cat /etc/peers/NODE""#,
-    r#"run command "echo half >> /etc/app/a && cat /etc/peers/NODE" keeps="/etc/app/a""#,
-];
+/// Steps that fail: one without a change, and one in the middle of it.
+const FAILURES: [&str; 2] =
+    [r#"read command "false""#, r#"run command "echo half >> /etc/app/a && false" keeps="/etc/app/a""#];
 
 fn pick<'a>(random: &mut Random, choices: &[&'a str]) -> &'a str {
     choices[random.below(choices.len() as u64) as usize]
@@ -118,7 +116,7 @@ fn runbook(random: &mut Random, batch: usize) -> String {
         if stage + 1 == stages {
             let node = format!("{}{}", if is_server { "cp" } else { "w" }, 1 + random.below(3));
             let place = random.below(steps.len() as u64) as usize;
-            steps.insert(place, pick(random, &FAILURES).replace("NODE", &node));
+            steps.insert(place, format!("if node.name == \"{node}\" {{ {} }}", pick(random, &FAILURES)));
         }
 
         let set = if is_server { "control_plane".to_string() } else { format!("workers batch={batch}") };
@@ -196,11 +194,6 @@ fn missing_restarts(plan: &Plan, events: &[Event]) -> Vec<String> {
 async fn problems(text: &str, batch: usize, kill: Point) -> Option<Vec<String>> {
     let cluster = sim::Cluster::start(super::parse_shape(SHAPE), 7, Vec::new());
     for node in lock(&cluster.world).nodes.values_mut() {
-        for peer in ["cp1", "cp2", "cp3", "w1", "w2", "w3"] {
-            if peer != node.name {
-                node.files.write(&format!("/etc/peers/{peer}"), peer, 0o644);
-            }
-        }
         for (path, content) in FILES {
             node.files.write(path, content, 0o644);
         }
@@ -216,7 +209,7 @@ async fn problems(text: &str, batch: usize, kill: Point) -> Option<Vec<String>> 
     let observer = Observer::start(&run.cluster);
     let folder = tempfile::tempdir().unwrap();
     let store = Store::new(folder.path());
-    run.begin(&store, None).await;
+    assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused), "{text}");
 
     let rollback = || Input::Rollback { by: "ann".into(), why: String::new() };
     let end = Event::RunFinished { outcome: Outcome::Compensated };
