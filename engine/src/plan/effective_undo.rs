@@ -11,7 +11,28 @@ use dsl::value::Value;
 use super::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
 use crate::claim::Name;
 
-const RESTART_VERBS: [&str; 5] = ["restart", "reload", "daemon-reload", "try-restart", "reload-or-restart"];
+/// Words of commands that load the current configuration.
+const RESTART_VERBS: &[&str] = &[
+    "restart",
+    "reload",
+    "daemon-reload",
+    "daemon-reexec",
+    "try-restart",
+    "reload-or-restart",
+    "try-reload-or-restart",
+    "--reload",
+    "--reload-rules",
+    "-HUP",
+    "update-grub",
+    "grub2-mkconfig",
+    "update-initramfs",
+    "update-ca-certificates",
+    "update-ca-trust",
+    "ldconfig",
+];
+
+/// Words of commands that only check something before or after a restart.
+const CHECK_VERBS: &[&str] = &["status", "is-active", "configtest", "validate", "--check", "--test"];
 
 /// Adds these undos to a plan.
 pub(super) fn pass(plan: &mut Plan) {
@@ -90,14 +111,21 @@ fn is_restart(step: &Step) -> bool {
 /// Returns whether a command line without an undo is safe to repeat, such as `systemctl daemon-reload && systemctl restart app`.
 fn only_restarts(line: &str) -> bool {
     let mut restarts = false;
-    for command in line.split(['&', '|', ';', '\n']) {
+    for command in line.replace("2>&1", "").split(['&', '|', ';', '\n']) {
         let words: Vec<&str> = command.split_whitespace().collect();
         let Some(program) = words.first().and_then(|path| path.rsplit('/').next()) else { continue };
         let is_verb = |word: &&str| RESTART_VERBS.contains(word);
 
-        if words.iter().any(is_verb) || program.split(['-', '_', '.']).any(|part| is_verb(&part)) {
+        let applies =
+            matches!((program, &words[1..]), ("sysctl", ["--system" | "-p", ..]) | ("netplan", ["apply"]));
+        let checks = matches!(
+            (program, &words[1..]),
+            ("sleep" | "true" | "test", _) | ("haproxy", ["-c", ..]) | (_, ["-t"])
+        );
+
+        if applies || words.iter().any(is_verb) || program.split(['-', '_', '.']).any(|part| is_verb(&part)) {
             restarts = true;
-        } else if !matches!(program, "sleep" | "true") && !words.contains(&"status") {
+        } else if !checks && !words.iter().any(|word| CHECK_VERBS.contains(word)) {
             return false;
         }
     }
@@ -288,4 +316,24 @@ fn copy(step: &Step) -> UndoStep {
     } = step.clone();
     let claims = UndoClaims { kind, effect, needs, ensures, follows, ends, allow: step.allow.clone() };
     UndoStep { action, text, args, later, node, long, timeout, retry, claims: Some(claims) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::only_restarts;
+
+    #[test]
+    fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
+        for line in ["sysctl --system >/dev/null 2>&1", "nginx -t && systemctl reload nginx", "update-grub"] {
+            assert!(only_restarts(line), "{line}");
+        }
+        for line in [
+            "rm -r /data && systemctl restart db",
+            "sysctl -w a=1",
+            "nginx -t",
+            "docker run --restart=always a",
+        ] {
+            assert!(!only_restarts(line), "{line}");
+        }
+    }
 }

@@ -7,6 +7,7 @@ use dsl::program::Kind;
 use dsl::value::Value;
 
 use crate::claim::Name;
+use crate::event::Event;
 use crate::plan::{Pair, Pairs, Plan, ScopeId, Step, StepId, Undo, service};
 use crate::scheduler::{Scheduler, StepState};
 
@@ -51,6 +52,23 @@ impl Scheduler {
             place_in_visit(plan, &restart, &mut visits[own]);
         }
         visits.concat()
+    }
+
+    /// Warns of the commands that a change has triggered, and that kup does not know to be safe to repeat.
+    pub(super) fn warn_of_unrepeated_commands(&mut self) {
+        let plan = self.plan.clone();
+        let mut lines = HashSet::new();
+        for id in plan.triggers.iter().flat_map(|trigger| &trigger.dependents) {
+            let step = plan.step(*id);
+            let stays = step.kind == Kind::Command && step.undo == Undo::Nothing && self.has_changed(*id);
+            if stays && lines.insert(step.span) {
+                let text = format!(
+                    "`{}` has no undo; if it loads a restored file, run it again after the rollback",
+                    step.short_text()
+                );
+                self.emit(Event::Warned { node: None, text });
+            }
+        }
     }
 
     pub(super) fn pairs_around(&self, id: StepId) -> Vec<Pair> {

@@ -69,6 +69,7 @@ impl Scheduler {
         self.run.interrupts = 0;
         self.run.signals = 0;
         self.emit(Event::RollbackStarted { by, why });
+        self.warn_of_unrepeated_commands();
         self.queue_rollback();
         self.undo_next();
     }
