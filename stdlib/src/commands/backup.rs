@@ -210,7 +210,7 @@ impl Backup {
             return Failure::last(text).with_hint(hint);
         }
         let hint = format!(
-            "{look}; `kup retry` saves a copy of the edited file and continues, and `kup skip` leaves the step's files as they are"
+            "{look}; then skip the step to leave its files as they are, or retry it to undo it and save a copy of the edit"
         );
         Failure::last(text).with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY]))
     }
