@@ -98,8 +98,7 @@ impl Action for Ensure {
                 let hint = format!("restore {} with `kubectl edit`, and roll back again", shown(&old));
                 return Err(Failure::last(text).with_hint(hint));
             }
-            let hint =
-                format!("`kup skip` keeps this edit; `kup retry` discards it, and restores {}", shown(&old));
+            let hint = format!("skip this undo to keep the edit, or retry it to restore {}", shown(&old));
             return Err(Failure::last(text)
                 .with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY])));
         }
