@@ -279,3 +279,16 @@ async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded(
     trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
     trial.expect(trial.accept("not-recovered@shop/Service/ingress").await, Outcome::Done);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_does_not_reboot_all_ingress_nodes_together() {
+    for ingress in [vec!["w1", "w2"], vec!["w1", "w2", "w3"], vec!["w2"]] {
+        let trial =
+            Trial::prepared(&shape(3, &[]), &[("batch", "3")], |world| add_ingress(world, &ingress)).await;
+        let is_single = ingress.len() == 1;
+        let outages = trial.follow(move |world| ingress.iter().all(|node| is_cordoned(world, node)));
+        trial.expect(trial.begin().await, Outcome::Done);
+        assert_eq!(lock(&outages).contains(&true), is_single);
+        assert_eq!(trial.journal().contains("a reboot takes it down"), is_single);
+    }
+}

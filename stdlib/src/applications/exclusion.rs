@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use engine::applications::{Noted, Traffic};
+use engine::applications::{Noted, Traffic, returned_node};
 use engine::claim::Name;
-use engine::plan::Step;
+use engine::plan::{Step, StepId};
 
 use super::Watch;
 use super::traffic::{Balancers, Group, Others};
+use super::waiting::Obstacle;
 use crate::api::{LiveNode, NO_TRAFFIC};
 use crate::finding::NOT_RECOVERED;
 use crate::scheduling::marks;
@@ -60,6 +61,61 @@ impl Watch {
         Ok(self.state().excluded_at.remove(node))
     }
 
+    /// Delays the drain of a Service's last serving node before a reboot, until the other drained nodes are back. Only a node whose
+    /// turn has not begun waits, so no two nodes wait for each other. The caller holds the lock for decisions.
+    pub(super) async fn obstacle_to_reboot(
+        &self,
+        cx: &Context,
+        node: &str,
+        drain: StepId,
+    ) -> Result<Option<Obstacle>> {
+        let Some(other) = self.node_to_await(node) else { return Ok(None) };
+        if cx.repairs_node || self.settings.only_warns_at(node) || !self.reboots_and_returns(node, drain) {
+            return Ok(None);
+        }
+        let Some(service) = self.served_only_by(node).await? else { return Ok(None) };
+
+        let place = service.replace('/', "/Service/");
+        if cx.accepted.contains(&NOT_RECOVERED.at(&place, "").name()) {
+            return Ok(None);
+        }
+        let reason =
+            format!("the LoadBalancer Service {service} needs {node} while {other} is out of service");
+        Ok(Some(Obstacle::other(&place, reason)))
+    }
+
+    /// Returns a drained node that will return to the load balancers, unless the turn of `node` has begun.
+    fn node_to_await(&self, node: &str) -> Option<String> {
+        let state = self.state();
+        if state.notes.goes_back || state.notes.nodes.contains_key(node) {
+            return None;
+        }
+        for (other, note) in &state.notes.nodes {
+            let returns =
+                state.notes.traffic.get(other).is_some_and(|traffic| *traffic != Traffic::Unmanaged);
+            if returns && (!note.is_back || state.waits.contains_key(other)) {
+                return Some(other.clone());
+            }
+        }
+        None
+    }
+
+    /// Returns false for a playbook that drains all nodes before it returns one.
+    fn reboots_and_returns(&self, node: &str, drain: StepId) -> bool {
+        let plan = &self.plan;
+        let mut lane =
+            plan.ids().skip(drain.0 as usize).take_while(|id| plan.nodes_of(*id).any(|own| own == node));
+        lane.any(|id| plan.step(id).changes() && Name::Kernel.is_in(&plan.step(id).ensures))
+            && lane.any(|id| returned_node(plan, id) == Some(node))
+    }
+
+    /// Returns a Service that only some nodes can serve, if this node is the last of them.
+    async fn served_only_by(&self, node: &str) -> Result<Option<String>> {
+        let mut groups = self.current_groups().await?.unwrap_or_default();
+        groups.retain(Group::is_limited);
+        self.group_that_needs(node, &groups, &mut Others::staying()).await
+    }
+
     /// Warns if the reboot of an empty node will take a Service down, as with the last pod of an ingress DaemonSet. Fails if the run
     /// has excluded nodes, which the user may have counted on.
     pub(crate) async fn check_last_serving_node(&self, cx: &Context, node: &str) -> Result<()> {
@@ -67,11 +123,7 @@ impl Watch {
         if self.needed_by(node).is_none() || !self.plan.steps.iter().any(reboots) {
             return Ok(());
         }
-        let mut groups = self.current_groups().await?.unwrap_or_default();
-        groups.retain(Group::is_limited);
-        let Some(service) = self.group_that_needs(node, &groups, &mut Others::staying()).await? else {
-            return Ok(());
-        };
+        let Some(service) = self.served_only_by(node).await? else { return Ok(()) };
 
         let text =
             format!("only {node} can serve the LoadBalancer Service {service}, so a reboot takes it down");

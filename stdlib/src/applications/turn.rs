@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use engine::applications::{Count, NodeNote, Noted};
+use engine::applications::{Count, NodeNote, Noted, Traffic};
 use engine::plan::{self, StepId};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::applications::OnWait;
@@ -190,6 +190,11 @@ impl Watch {
         let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
         let _lock = self.decisions.lock().await;
         let marks::Marks { keys, traffic } = self.marks_for(&live, step).await?;
+        if matches!(traffic, Some(Traffic::NeededBy(_)))
+            && let Some(obstacle) = Box::pin(self.obstacle_to_reboot(cx, node, step)).await?
+        {
+            return Ok(Look::Blocked(obstacle));
+        }
         let objects = self.objects_of(node).await?;
 
         // Other lanes may have reserved pods in the meantime.
