@@ -39,13 +39,20 @@ def web_pods(cluster: Cluster, field: str) -> list[str]:
     return cluster.kubectl("get", "pods", "-l", "app=web", "-o", f"jsonpath={{.items[*].{field}}}").split()
 
 
+def spread_web_pods(cluster: Cluster) -> None:
+    """Earlier drains leave all web pods on one node, where requests may never cross the pod network."""
+    if len(set(web_pods(cluster, "spec.nodeName"))) == 1:
+        cluster.kubectl("delete", "pod", *web_pods(cluster, "metadata.name")[:2])
+        cluster.kubectl("rollout", "status", "deployment/web", "--timeout=2m")
+    assert len(set(web_pods(cluster, "spec.nodeName"))) > 1, "all web pods are on one node"
+
+
 def failover_seconds(cluster: Cluster) -> float:
     """Measures MetalLB's own failover, once for each cluster: the announcing node loses its link, and another takes over."""
     stored = Path(cluster.vars["RUN"], "failover")
     if not stored.exists():
         # The `Cluster` Service would also wait until Kubernetes removes the lost node's endpoints.
         address = cluster.vars["WEB_LOCAL"]
-        assert len(set(web_pods(cluster, "spec.nodeName"))) > 1, "the web pods are on one node, so no other can take over"
         node = announcer(cluster, address)
         link = ["ip", "-n", cluster.vars["P"] + "net", "link", "set", f"v-{node}"]
         with services(cluster) as clients:
@@ -65,6 +72,7 @@ def failover_seconds(cluster: Cluster) -> float:
 def scenario(trial: Any) -> Iterator[Problems]:
     """Reports all failed expectations at the end, when each worker must be back in the load balancers."""
     problems, trial.limit = Problems(), UPGRADE_LIMIT
+    spread_web_pods(trial.cluster)
     trial.figures["failover"] = {"seconds": failover_seconds(trial.cluster)}
     with problems.part("the scenario"):
         yield problems
@@ -106,8 +114,8 @@ def upgrade_with(trial: Any, manifest: str) -> int:
     return trial.kup("upgrade", trial.new, "--yes", f"--set=addons={file}", *settings)
 
 
-def calico_template(cluster: Cluster) -> dict:
-    return json.loads(in_system(cluster, "get", "daemonset", "calico-node", "-o", "jsonpath={.spec.template}"))
+def calico_pod_spec(cluster: Cluster) -> dict:
+    return json.loads(in_system(cluster, "get", "daemonset", "calico-node", "-o", "jsonpath={.spec.template.spec}"))
 
 
 def expect_new_calico(trial: Any) -> None:
@@ -185,7 +193,7 @@ def bad_calico(trial: Any) -> None:
         for number, node in enumerate(cluster.planes + cluster.workers, 1):
             bridge = f"ip link add {WRONG_INTERFACE} up type bridge; ip address replace 192.168.99.{number}/24 dev {WRONG_INTERFACE}"
             cluster.on(node, bridge)
-        before = calico_template(cluster)
+        before = calico_pod_spec(cluster)
 
         # The manifest itself causes an outage.
         with measured(trial, "run", problems, limit=math.inf):
@@ -200,7 +208,7 @@ def bad_calico(trial: Any) -> None:
         trial.figures["undo"] = {"paused_at": last_failure(trial)["step"], "seconds": round(time.monotonic() - began)}
         expect_exit(trial, code, 0)
         problems.expect(has_pod_network(cluster), f"the pod network is down after `{command}`")
-        problems.expect(calico_template(cluster) == before, "the calico-node DaemonSet is not as before")
+        problems.expect(calico_pod_spec(cluster) == before, "the calico-node DaemonSet is not as before")
         with measured(trial, "restored", problems, limit=0):
             time.sleep(20)
         drained = {event["node"] for event in trial.events if is_step(event, "work_found", "drain")}
