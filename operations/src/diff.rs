@@ -33,7 +33,7 @@ pub fn diff(old: &str, new: &str) -> String {
 pub(crate) struct Line<'t> {
     /// The real line, with its line break.
     pub(crate) compared: &'t str,
-    /// What the diff prints for it.
+    /// The text that the diff prints for it.
     pub(crate) shown: String,
 }
 

@@ -1,4 +1,4 @@
-//! What a step would change in a file or an object, for `--diff`. A preview is never stored.
+//! The change that a step would make to a file or an object, for `--diff`. A preview is never stored.
 
 /// The size in bytes above which kup does not compare the lines of a file.
 pub const MAX_SIZE: usize = 1 << 20;

@@ -301,7 +301,9 @@ impl Problem<'_> {
                 error(code::K0319, "a secret cannot be part of a string, because kup shows strings")
                     .label("this is a secret")
                     .hint("pass it to a verb: `run command \"...\" stdin=token`")
-                    .hint("in a file, write `\\${TOKEN}`, and add `secrets={ name: \"TOKEN\", value: token }`")
+                    .hint(
+                        "in a file, write `\\${TOKEN}`, and add `secrets={ name: \"TOKEN\", value: token }`",
+                    )
             }
             Problem::NoUpgradePath(why) => error(code::K0318, format!("there is no upgrade path: {why}"))
                 .label("no upgrade path to this version")

@@ -17,7 +17,7 @@ pub struct Expr {
     pub span: Span,
 }
 
-/// What an expression reads of a variable.
+/// The part of a variable that an expression reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
     /// Only `.changed`.

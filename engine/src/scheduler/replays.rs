@@ -1,4 +1,4 @@
-//! What the undos so far require a rollback to repeat. This follows from the journal, so a crash loses no restart and no wait.
+//! The steps that a rollback must repeat after its undos. This follows from the journal, so a crash loses no restart and no wait.
 
 use std::collections::BTreeMap;
 

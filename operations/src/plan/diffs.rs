@@ -33,7 +33,7 @@ const CREDENTIALS: [&str; 14] = [
 pub struct Diff {
     /// The file, the object, or a step whose change is unknown.
     pub subject: String,
-    /// What the diff does not show.
+    /// A change that the diff does not show.
     pub note: Option<String>,
     /// The unified diff. It is empty if the note says everything.
     pub text: String,

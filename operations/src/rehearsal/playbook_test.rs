@@ -51,7 +51,7 @@ pub struct TestRun {
     expects_refusal: bool,
     /// The nodes that join the cluster during the run.
     joining: Vec<String>,
-    /// What the run has left untested, such as a fault that has not occurred.
+    /// The gaps in the test, such as a fault that has not occurred.
     pub warnings: Vec<String>,
 }
 

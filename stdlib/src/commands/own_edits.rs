@@ -1,5 +1,5 @@
-//! Tells a run's own edits from those of other people. A playbook may write a file, and then change it with a command that has no
-//! `keeps`. That is no conflict for the undo.
+//! Separates a run's edits from those of other people. A playbook may write a file, and then change it with a command that has no
+//! `keeps`. The undo does not treat that as a conflict.
 //!
 //! An edit is missed if its command is `long` or interrupted. The undo then stops, which is the safe side.
 

@@ -41,7 +41,7 @@ const UNRELATED: [&str; 11] = [
     "true",
 ];
 
-/// What the earlier steps do on a node.
+/// The effects of the earlier steps on a node.
 #[derive(Clone, Default)]
 struct Earlier {
     /// Whether each package that they name is installed afterwards.

@@ -24,7 +24,7 @@ struct Restart {
 }
 
 impl Scheduler {
-    /// Moves the restarts in a list of undos behind the undos that they apply.
+    /// Moves the restarts in a list of undos after the undos that they apply.
     pub(super) fn place_restarts(&self, undos: &[StepId]) -> Vec<StepId> {
         let plan = &self.plan;
         let by_lane = undos.chunk_by(|a, b| plan.lane_or_stage(*a) == plan.lane_or_stage(*b));
@@ -208,7 +208,7 @@ fn group_of(plan: &Plan, id: StepId) -> ScopeId {
     plan.each_of(scope).unwrap_or(scope)
 }
 
-/// Returns whether an undo can run just before a restart. What ran on a drained node is undone on a drained node.
+/// Returns whether an undo can run just before a restart. A step that ran on a drained node is undone on one.
 fn can_move(plan: &Plan, id: StepId, restart: StepId) -> bool {
     plan.owner(id).is_none_or(|node| Some(node) == plan.owner(restart))
         && (plan.drain_around(id).is_none() || plan.drain_around(restart).is_some())
@@ -223,7 +223,7 @@ fn has_own_rollout(plan: &Plan, change: StepId) -> bool {
     plan.owner(change).is_some() && plan.steps_beside(change).filter(|id| *id > change).any(is_sign)
 }
 
-/// Returns whether the undo of a step must stay behind that of another one.
+/// Returns whether the undo of a step must come after that of another one.
 fn must_follow(plan: &Plan, id: StepId, other: StepId) -> bool {
     let step = plan.step(id);
     if is_restart(plan, id) {
