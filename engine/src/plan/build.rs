@@ -73,8 +73,10 @@ fn expand_all(
     edges::pass(&mut draft); // the order of the text becomes edges
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
-    effective_undo::pass(&mut draft.plan); // the restarts and drains of a rollback
-    triggers::pass(&mut draft.plan); // the changes on which a restart depends
+    if !draft.is_too_large() {
+        effective_undo::pass(&mut draft.plan); // the restarts and drains of a rollback
+        triggers::pass(&mut draft.plan); // the changes on which a restart depends
+    }
     draft.sum_up_effects();
 
     let partial_sets = draft.effects.partial_sets(program);

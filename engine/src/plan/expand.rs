@@ -161,9 +161,13 @@ impl<'p> Draft<'p> {
         self.statements(&block.0, place, frame);
     }
 
+    pub(super) fn is_too_large(&self) -> bool {
+        self.plan.steps.len() + self.plan.scopes.len() > LARGEST
+    }
+
     pub(super) fn statements(&mut self, stmts: &'p [Stmt], place: &Place<'p>, frame: &mut Frame) {
         for stmt in stmts {
-            if self.plan.steps.len() + self.plan.scopes.len() > LARGEST {
+            if self.is_too_large() {
                 let text = format!("the plan has more than {LARGEST} steps and blocks");
                 let hints = [
                     "run the playbook for fewer nodes at once, or look for tasks that call others many times",

@@ -62,6 +62,13 @@ fn ends(plan: &Plan, start: StepId, later: &[StepId]) -> Vec<StepId> {
         let before = block(start).map(|block| block.scope);
         return later.filter(|id| block(*id).is_some_and(|after| after.before == before)).collect();
     }
+
+    // The search is quadratic, so it skips the steps that nothing can end.
+    let first = plan.step(start);
+    let takes_out = service::kept_out(first).or(service::rotated_out(first)).is_some();
+    if !takes_out && !has_target(first) && first.undo.steps().len() != 1 {
+        return Vec::new();
+    }
     Vec::from_iter(later.find(|id| is_end(plan, start, *id)))
 }
 
@@ -85,8 +92,11 @@ fn is_end(plan: &Plan, start: StepId, end: StepId) -> bool {
 
     // The same service, label or field is set twice.
     let is_same = |name: &str| first.args.get(name) == last.args.get(name);
-    let has_target = first.args.contains_key("running") || first.args.contains_key("key");
-    has_target && ["name", "key", "of", "namespace"].into_iter().all(is_same)
+    has_target(first) && ["name", "key", "of", "namespace"].into_iter().all(is_same)
+}
+
+fn has_target(step: &Step) -> bool {
+    step.args.contains_key("running") || step.args.contains_key("key")
 }
 
 /// Returns the script of a step, or the first word of its command line.
