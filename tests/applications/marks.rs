@@ -262,7 +262,7 @@ async fn a_pause_warns_of_a_failed_node_that_is_still_in_the_load_balancers() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_fails_its_test_without_a_drain_still_receives_traffic() {
     let playbook =
-        "playbook \"Test\"\nstage s { each node in workers { read command \"true\"; try node } }\n";
+        "playbook \"Test\"\nstage s { each node in workers { read command \"true\"\ntry node } }\n";
     let trial = Trial::of(playbook, &shape(2, &[WEB]), &[], add_all).await;
     trial.world(|world| network_causes::drop_packets(world, "w1"));
     trial.expect(trial.begin().await, Outcome::Paused);
