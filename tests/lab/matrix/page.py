@@ -311,7 +311,7 @@ def load_balancers(results: list[dict]) -> list[str]:
         "| --- | --- | --- | --- | --- | --- |",
     ]
     for (row, phase), situation in phases.items():
-        if run := runs.get(row):
+        if (run := runs.get(row)) and (run["passed"] or phase == "run"):
             cells = "[the run failed](../tests/lab/RESULTS.md#runs-that-failed) | |"
             if run["passed"]:
                 seen = ["{failed:,} of {requests:,}; {longest_outage} s".format(**service) for service in run["figures"][phase].values()]
