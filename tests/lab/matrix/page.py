@@ -328,9 +328,9 @@ def audit_policy(passed: list[dict]) -> list[str]:
 
     lines = ["### A custom playbook and its rollback", ""]
     lines += [f"A playbook added an audit policy to three API servers, and changed nothing in its second run (`{runs[-1]['command']}`):", ""]
-    lines += ["| | seconds | fewest ready API servers | kube-vip failovers | longest outage of the API endpoint |", "| --- | --- | --- | --- | --- |"]
+    lines += ["| | seconds | fewest ready API servers | longest outage of the API endpoint |", "| --- | --- | --- | --- |"]
     for phase, seen in runs[-1]["figures"].items():
-        lines.append("| {} | {seconds} | {fewest_ready} | {vip_failovers} | {longest_outage} s |".format(phase, **seen))
+        lines.append("| {} | {seconds} | {fewest_ready} | {longest_outage} s |".format(phase, **seen))
     return [*lines, ""]
 
 
