@@ -1,15 +1,15 @@
 """The part `on-change` of the scenario `runbook`: a package check, a diff, a restart on change and an undo conflict."""
 
+import json
 import shlex
 from typing import Any
 
 from cluster import HERE, Cluster
-from control_plane import PAUSED
 from node_test import is_step
 from package_sources import BLOCKED
-from way_out import printed
 
 PLAYBOOK = str(HERE / "matrix/on-change.kup")
+UNDO_FAILED = 6
 CONFIG = "/etc/agent.conf"
 OLD, NEW, EDIT = "# agent\nTHREADS=2\nLOG=info\n", "# agent\nTHREADS=8\nLOG=info\n", "OWNER=colleague\n"
 SET_UP = rf"""set -e
@@ -73,14 +73,15 @@ def on_change(trial: Any) -> None:
 
     cluster.on(node, f"cat >> {CONFIG}", text=EDIT)
     code = trial.kup("rollback", run, "--yes")
-    print(cluster.kup("status", as_text=True).communicate()[0], flush=True)
-    assert code == PAUSED and CONFIG in str(trial.status()["causes"]), f"the rollback exits with {code}, and must report the conflict"
+    status = json.loads(cluster.kup("status", run).communicate()[0])
+    assert code == UNDO_FAILED and f"{CONFIG} on {node} was edited" in str(status), f"the rollback exits with {code}, and must report the conflict"
     assert cluster.on(node, f"cat {CONFIG}") == NEW + EDIT, "the undo has destroyed a later edit"
     trial.pauses.append("an undo conflict")
 
-    code = trial.kup(*shlex.split(printed(trial, "kup retry"))[1:])
+    retry = next(command for command in status["next"] if command.startswith("kup retry"))
+    code = trial.kup(*shlex.split(retry)[1:])
     assert code == 0, f"`kup retry` exits with {code}"
-    assert EDIT in cluster.on(node, f"cat {CONFIG}?*"), "the edited file was not saved"
+    assert EDIT in cluster.on(node, "cat /etc/.agent.conf.kup-edited-*"), "the edited file was not saved"
     for worker in cluster.workers:
         expect_config(cluster, worker, OLD if worker == node else NEW)
     trial.expect(trial.old)

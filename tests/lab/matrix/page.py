@@ -193,7 +193,7 @@ def applications(passed: list[dict]) -> list[str]:
 
 def ways_out(passed: list[dict]) -> list[str]:
     """Returns the last run of each row in which something breaks."""
-    runs = {run["row"]: run for run in passed if run.get("row") in WAYS_OUT}
+    runs = {run["row"]: run for run in passed if run.get("row") in WAYS_OUT and "--only" not in run["command"]}
     if not runs:
         return []
     lines = ["## After a failure", "", "These runs used only commands that kup had printed:", ""]
