@@ -69,6 +69,7 @@ const ALONE: [&str; 17] = [
     "ensure line",
     "ensure packages",
     "ensure service",
+    // No lab scenario has this one yet. It only sends the user's command, as `read command` does.
     "read secret",
     "require",
     "restart service",
