@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use engine::node_test::Facts;
+use engine::problem::culprit::LastingProblem;
 use runtime::applications::OnWait;
 
 use super::round::Round;
@@ -69,6 +70,7 @@ pub(super) async fn compare(
     let mut fewest_missing = u32::MAX;
     let mut last_progress = began;
     let mut last_answer = began;
+    let mut lasting = LastingProblem::default();
     let mut saved = 0;
 
     loop {
@@ -78,8 +80,10 @@ pub(super) async fn compare(
         let usual_pause = next_poll(cx, (waited / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         let mut round = match round {
             Ok(round) => round,
-            Err(failure) if now >= last_answer + GRACE => return Err(pause::without_answer(failure)),
             Err(failure) => {
+                if lasting.note(&failure.reason(), now).is_err() || now >= last_answer + GRACE {
+                    return Err(pause::without_answer(failure));
+                }
                 waiting(
                     Reason::from("kup cannot compare the cluster with its baseline")
                         .because(failure.reason()),
@@ -89,6 +93,7 @@ pub(super) async fn compare(
             }
         };
         last_answer = now;
+        lasting = LastingProblem::default();
         warnings.append(&mut round.warnings);
 
         if waited >= LASTING && !suspects.0.is_empty() {
