@@ -197,8 +197,6 @@ impl Timeline {
         }
 
         self.drained.entry(node).or_default().extend(&drain.pods);
-        self.seen.most_nodes =
-            self.seen.most_nodes.max(self.drained.len().saturating_sub(self.lending.len()));
     }
 
     /// Records the virtual machines whose eviction KubeVirt denies, and continues as if a person had moved them.

@@ -97,7 +97,7 @@ pub struct Seen {
     pub(super) pauses: BTreeMap<(AppId, Pause), Vec<NodeId>>,
     /// The applications whose new pod has started before the old one was evicted.
     pub(super) surged: BTreeSet<AppId>,
-    /// The most nodes that were drained or recovering at the same time.
+    /// The most nodes that were waiting for their drain, drained or recovering at the same time.
     pub(super) most_nodes: usize,
 }
 
@@ -329,6 +329,11 @@ impl Timeline {
         let drain = Some(Drain { options, record, ..Drain::default() });
         self.tasks.insert(node, Task { began: self.now, drain, awaited: None });
         self.due.insert(node);
+
+        // A node that waits here can get its turn sooner in the run, where pods land elsewhere.
+        let waiting = self.tasks.keys().filter(|node| !self.drained.contains_key(node)).count();
+        let busy = (self.drained.len() + waiting).saturating_sub(self.lending.len());
+        self.seen.most_nodes = self.seen.most_nodes.max(busy);
     }
 
     fn begin_recovery(&mut self, node: NodeId) {
