@@ -5,9 +5,11 @@
 # shellcheck disable=SC2016 # bash expands these lines
 tcp='exec 3<>"/dev/tcp/$0/$1"'
 # The query goes through a file, because bash begins a new datagram at a line break, and after 4,096 bytes.
+# Only the wait for the answer is timed: on a busy node, the other commands alone can take seconds.
 dns='exec 3<>"/dev/udp/$0/53" || exit
 file=$(mktemp) && exec 4>"$file" 5<"$file" && rm "$file" && printf "$1" >&4 || exit 125
-cat <&5 >&3 && header=($(dd bs=4 count=1 <&3 | od -An -tu1)) && [ ${#header[@]} = 4 ] || exit 1
+set -o pipefail
+cat <&5 >&3 && header=($(timeout 2 dd bs=4 count=1 <&3 | od -An -tu1)) && [ ${#header[@]} = 4 ] || exit
 exit $((header[3] % 16 ? 64 + header[3] % 16 : 0))'
 
 export LC_ALL=C
@@ -18,9 +20,9 @@ inside() {
 }
 
 connect() {
-  if [ "${target%%,*}" = tcp ]; then code=$tcp; else code=$dns; fi
+  if [ "${target%%,*}" = tcp ]; then code=$tcp limit=2; else code=$dns limit=20; fi
   rest=${target#*,}
-  said=$(inside timeout 2 bash -c "$code" "${rest%%,*}" "${rest#*,}" 2>&1)
+  said=$(inside timeout "$limit" bash -c "$code" "${rest%%,*}" "${rest#*,}" 2>&1)
   status=$?
   case $status:$said in
     0:*) echo "$number open" ;;

@@ -89,6 +89,23 @@ fn reach_sends_one_datagram_of_any_size_and_reads_the_code_of_the_answer() {
 }
 
 #[test]
+fn reach_tells_a_busy_node_from_a_silent_name_server() {
+    let Some(shell) = Shell::new("bash") else { return };
+    let server = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let code = script(REACH).replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
+    let answering = server.try_clone().unwrap();
+    std::thread::spawn(move || {
+        let (_, client) = answering.recv_from(&mut [0; 16]).unwrap();
+        answering.send_to(&[0, 0, 0x81, 0x80], client).unwrap();
+    });
+
+    let args = ["0", "1", r"dns,127.0.0.1,\x00"];
+    shell.put_program("slow/mktemp", "#!/bin/sh\nsleep 2.2; echo query");
+    assert_eq!(shell.ask(&format!("PATH=$PWD/slow:$PATH\n{code}"), &args), "0 open\n");
+    assert_eq!(shell.ask(&code, &args), "0 silent\n");
+}
+
+#[test]
 fn host_lists_the_routes_of_the_machine_and_not_those_of_pods() {
     let ip = r#"
         ip() { [ "$2" = -6 ] || echo 'default via 10.0.0.1 dev eth0 proto dhcp metric 100
