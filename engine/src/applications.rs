@@ -239,6 +239,8 @@ pub struct Notes {
     pub left_out: BTreeMap<String, u32>,
     /// The nodes that the run has left out.
     pub left_out_nodes: BTreeSet<String>,
+    /// The [`NodeNote::marks`] that these nodes keep while they are cordoned.
+    pub left_out_marks: BTreeMap<String, BTreeSet<String>>,
     /// The workloads that had pods on a node with `health=warn`, each with this node. The last wait does not wait for them either.
     pub unawaited: BTreeMap<String, String>,
     /// The noted nodes on which no work has begun since their turn came, for example because a law holds their drain.
@@ -361,7 +363,11 @@ impl Notes {
             }
             Event::NodeLeftOut { node, .. } => {
                 self.left_out_nodes.insert(node.clone());
-                for (name, pods) in &self.nodes.get(node)?.takes {
+                let note = self.nodes.get(node)?;
+                if !note.is_back {
+                    self.left_out_marks.insert(node.clone(), note.marks.clone());
+                }
+                for (name, pods) in &note.takes {
                     *self.left_out.entry(name.clone()).or_default() += pods;
                 }
                 self.forget(node)

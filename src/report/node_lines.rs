@@ -9,7 +9,7 @@ use engine::component::versioned;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::Step;
-use engine::scheduler::{Mode, Scheduler, State, StepState};
+use engine::scheduler::{Mode, Scheduler, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::way_back;
@@ -42,9 +42,16 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
 }
 
 /// Returns the nodes that a drain has marked for load balancers and autoscalers, with the keys of their marks.
-pub(super) fn marks(state: &State) -> IndexMap<String, Vec<String>> {
-    let marked = state.applications.nodes.iter().filter(|(_, note)| !note.is_back && !note.marks.is_empty());
-    marked.map(|(node, note)| (node.clone(), note.marks.iter().cloned().collect())).collect()
+pub(super) fn marks(saved: &RunRecord) -> IndexMap<String, Vec<String>> {
+    let notes = &saved.state().applications;
+    let mut marked = notes.left_out_marks.clone();
+    marked.retain(|node, _| saved.summary().cordoned.contains(node));
+    for (node, note) in notes.nodes.iter().filter(|(_, note)| !note.is_back) {
+        marked.entry(node.clone()).or_default().extend(note.marks.iter().cloned());
+    }
+
+    marked.retain(|_, marks| !marks.is_empty());
+    marked.into_iter().map(|(node, marks)| (node, Vec::from_iter(marks))).collect()
 }
 
 /// Returns a line for each unusual state in which the run has left nodes, such as `cordoned by this run: w1`.
@@ -68,7 +75,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("not reached, so not rolled back", names(&left.unreachable)),
         ("not Ready at the start, and not changed", names(&unready_and_unchanged(saved))),
     ]);
-    for (node, marks) in marks(scheduler.state()) {
+    for (node, marks) in marks(saved) {
         lines.push(("marked by this run", format!("{node} has {}", marks.join(", "))));
     }
     for text in unfinished_pairs(scheduler) {

@@ -193,7 +193,7 @@ pub(crate) fn status_line(
         joined: saved.summary().joined.clone(),
         unfinished: super::node_lines::unfinished_pairs(saved.scheduler()),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
-        marked: super::node_lines::marks(saved.state()),
+        marked: super::node_lines::marks(saved),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
         overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),

@@ -279,6 +279,8 @@ async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded(
     trial.expect(trial.resume().await, Outcome::Paused);
     trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
     trial.expect(trial.accept("not-recovered@shop/Service/ingress").await, Outcome::Done);
+    trial.status_has(&[&format!("marked by this run: w1 has {NO_TRAFFIC}")]);
+    trial.status_lacks("marked by this run: w2");
 }
 
 #[tokio::test(start_paused = true)]
