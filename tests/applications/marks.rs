@@ -278,6 +278,7 @@ async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded(
     trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
     trial.expect(trial.resume().await, Outcome::Paused);
     trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
+    trial.status_lacks("--accept node-test");
     trial.expect(trial.accept("not-recovered@shop/Service/ingress").await, Outcome::Done);
     trial.status_has(&[&format!("marked by this run: w1 has {NO_TRAFFIC}")]);
     trial.status_lacks("marked by this run: w2");

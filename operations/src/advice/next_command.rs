@@ -55,6 +55,12 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
         }
 
         let node = plan.step(step).node.as_deref();
+        // An excluded node blocks nothing, and accepting its regression would let the other nodes pass with it too.
+        let is_excluded = node.is_some_and(|node| state.applications.left_out_nodes.contains(node));
+        if is_excluded && state.can_go_forward() {
+            continue;
+        }
+
         let holds_rollback = state.rollback_started && node.is_some_and(|node| kept.contains(&node));
         for finding in &failed.failure.findings {
             if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
