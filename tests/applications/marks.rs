@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::support::read_injection::failing_reads;
 
 const NO_TRAFFIC: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
@@ -294,5 +295,59 @@ async fn a_batch_does_not_reboot_all_ingress_nodes_together() {
         trial.expect(trial.begin().await, Outcome::Done);
         assert_eq!(lock(&outages).contains(&true), is_single);
         assert_eq!(trial.journal().contains("a reboot takes it down"), is_single);
+    }
+}
+
+/// Plans a reboot of only w3, which has no pods to evict. A second attempt therefore finds it drained.
+async fn reboot_of_empty_node(ingress: &[&str]) -> Trial {
+    let playbook = REBOOT.replace("in workers", "in workers where name == \"w3\"");
+    Trial::of(&playbook, &shape(3, &[]), &[], |world| add_ingress(world, ingress)).await
+}
+
+/// Counts the seconds in which w3 is out of the load balancers before its reboot.
+fn seconds_before_reboot(trial: &Trial) -> impl Fn() -> usize + use<> {
+    let mut has_stayed_up = true;
+    let seen = trial.follow(move |world| {
+        has_stayed_up &= world.nodes["w3"].up;
+        (has_stayed_up && excluded(world) == ["w3"]).then(|| world.clock.now().as_secs())
+    });
+    move || lock(&seen).iter().flatten().count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_drain_still_decides_about_the_load_balancers() {
+    for (before, after) in [("w2", "w2"), ("w3", "w2"), ("w3", "w3")] {
+        let mut trial = reboot_of_empty_node(&[before]).await;
+        let world = trial.run.cluster.world.clone();
+        let journal = trial.store.root().join("runs").join(trial.run.run).join("journal.jsonl");
+        trial.run.ports = failing_reads(&trial.run.ports, move |request| {
+            request.contains("nodeName")
+                && is_cordoned(&lock(&world), "w3")
+                && !std::fs::read_to_string(&journal).unwrap().contains("attempt_failed")
+        });
+        trial.at_cordon("w3", move |world| set_endpoints(world, &[after]));
+        let seconds = seconds_before_reboot(&trial);
+        trial.expect(trial.begin().await, Outcome::Done);
+
+        let journal = trial.journal();
+        assert!(journal.contains("attempt_failed"), "{journal}");
+        assert_eq!(seconds() >= 15, after == "w2", "{journal}");
+        assert_eq!(journal.contains("a reboot takes it down"), after == "w3", "{journal}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_leaves_the_load_balancers_after_a_kill_at_its_cordon() {
+    for changes in 1.. {
+        let trial = reboot_of_empty_node(&["w2"]).await;
+        assert!(trial.is_killed_after(changes).await);
+        if !trial.world(|world| is_cordoned(world, "w3")) {
+            continue;
+        }
+
+        let seconds = seconds_before_reboot(&trial);
+        trial.expect(trial.resume().await, Outcome::Done);
+        assert!(seconds() >= 15, "{}", trial.journal());
+        return;
     }
 }

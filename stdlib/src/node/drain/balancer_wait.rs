@@ -3,7 +3,7 @@
 
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
-use crate::api::Source;
+use crate::api::{LiveNode, Source};
 use crate::applications::Watch;
 use crate::scheduling::{balancers, marks};
 use crate::verb::*;
@@ -24,6 +24,12 @@ pub(super) async fn add_marks(
         work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
     }
     Ok(())
+}
+
+/// Returns whether a drain was interrupted between its cordon and the label for load balancers.
+pub(super) fn lacks_label(cx: &Context, node: &LiveNode) -> bool {
+    let is_wanted = Watch::of(cx).is_some_and(|watch| watch.marks_of(&node.name).contains(api::NO_TRAFFIC));
+    is_wanted && node.cordoned_by.is_some() && !node.has_marks.contains(&api::NO_TRAFFIC)
 }
 
 /// Begins the wait for a node that could not leave the load balancers at its cordon, as soon as it can.
@@ -50,7 +56,9 @@ pub(super) async fn check_spare(cx: &Context, node: &str) -> Result<()> {
 /// Makes the last decision for a drain whose earlier attempt has emptied the node. Such a drain ends with its check.
 pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
     let Some(watch) = Watch::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
-    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else { return Ok(()) };
+    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else {
+        return check_spare(cx, node).await;
+    };
 
     let until = since + args::duration(cx, "balancer_wait")?;
     cx.ports.clock.sleep(until.saturating_sub(cx.ports.clock.wall())).await;

@@ -71,7 +71,7 @@ impl Action for Drain {
         if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
             pods = allowed(list(Source::Etcd).await?)?;
-            if pods.is_empty() {
+            if pods.is_empty() && !balancer_wait::lacks_label(cx, &node) {
                 balancer_wait::leave_after_retry(cx, name).await?;
                 return Ok(done("cordoned, nothing left to evict"));
             }
