@@ -1,5 +1,7 @@
 //! An add-on that breaks the cluster stops the run before the first worker, and can be undone alone.
 
+use serde_json::json;
+
 use super::*;
 
 const BROKEN: &str = include_str!("../cli/recovery/causes/flannel.yaml");
@@ -17,8 +19,31 @@ spec:
     spec: { containers: [{ name: controller, image: example.com/controller }] }
 ";
 
+const ONLY_MANIFEST: &str = "use std/addon\nplaybook \"CNI\"\nstage cni { upgrade addon \"cni.yaml\" }\n";
+
+const CHART: &str = r#"
+use std/addon
+playbook "Install Cilium"
+stage cni { upgrade release "cilium" "cilium/cilium" version="1.18.2" namespace="kube-system" }
+stage workers { each node in workers { run command "true" } }
+"#;
+
 const UPGRADE: &str = "upgrade v1.34.2 --sim 1+2@v1.33.4 --set addons=cni.yaml --yes";
 const UNDO: &str = "rollback --step apply-manifest --yes";
+
+fn has_chart_pods(world: &World) -> bool {
+    world.store.list("pods").any(|pod| pod["metadata"]["name"].as_str().unwrap().contains("cilium"))
+}
+
+/// Cuts the journal after the first record with a text, as a kill would.
+fn kill_at(kup: &Kup, text: &str) {
+    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap();
+    let path = run.path().join("journal.jsonl");
+    let journal = std::fs::read_to_string(&path).unwrap();
+    let start = journal.find(text).unwrap();
+    let end = start + journal[start..].find('\n').unwrap();
+    std::fs::write(&path, &journal[..=end]).unwrap();
+}
 
 fn paused(faults: &str) -> Kup {
     let kup = Kup::new().with("cni.yaml", format!("{BROKEN}{NEW_WORKLOAD}"));
@@ -70,8 +95,7 @@ fn one_broken_node_of_many_stops_the_run() {
 #[test]
 fn a_daemon_set_that_matches_no_node_stops_the_run() {
     let manifest = BROKEN.replace("hostNetwork: true", "nodeSelector: { os: linus }");
-    let playbook = "use std/addon\nplaybook \"CNI\"\nstage cni { upgrade addon \"cni.yaml\" }\n";
-    let kup = Kup::new().with("cni.yaml", manifest).with("p.kup", playbook);
+    let kup = Kup::new().with("cni.yaml", manifest).with("p.kup", ONLY_MANIFEST);
     kup.run("run p.kup --sim 1+2@v1.33.4 --yes").exits(3).says("matches no node");
     kup.run(UNDO).exits(0);
 }
@@ -80,14 +104,8 @@ fn a_daemon_set_that_matches_no_node_stops_the_run() {
 fn a_killed_undo_continues() {
     let kup = paused("--fault F82@w2");
     kup.run(UNDO).exits(0);
-    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap();
-    let path = run.path().join("journal.jsonl");
-    let journal = std::fs::read_to_string(&path).unwrap();
-
-    for event in ["undo_started", "undo_done"] {
-        let start = journal.find(event).unwrap();
-        let end = start + journal[start..].find('\n').unwrap();
-        std::fs::write(&path, &journal[..=end]).unwrap();
+    for event in ["undo_done", "undo_started"] {
+        kill_at(&kup, event);
         kup.run(UNDO).exits(0).prints("is undone");
     }
 }
@@ -99,17 +117,8 @@ fn a_harmless_manifest_does_not_stop_the_run() {
 
 #[tokio::test(start_paused = true)]
 async fn the_undo_of_a_chart_fails_until_the_cluster_has_recovered() {
-    let playbook = r#"
-use std/addon
-playbook "Install Cilium"
-stage cni { upgrade release "cilium" "cilium/cilium" version="1.18.2" namespace="kube-system" }
-stage workers { each node in workers { run command "true" } }
-"#;
-    let trial = Trial::of(playbook, &shape(2, &[]), &[], |_| ()).await;
-    let has_pods = |world: &World| {
-        world.store.list("pods").any(|pod| pod["metadata"]["name"].as_str().unwrap().contains("cilium"))
-    };
-    trial.when(has_pods, |world| network_causes::drop_packets(world, "w1"));
+    let trial = Trial::of(CHART, &shape(2, &[]), &[], |_| ()).await;
+    trial.when(has_chart_pods, |world| network_causes::drop_packets(world, "w1"));
     trial.expect(trial.begin().await, Outcome::Paused);
     trial.status_has(&["after `helm upgrade", "--step helm-upgrade"]);
 
@@ -123,4 +132,45 @@ stage workers { each node in workers { run command "true" } }
     trial.run.resume(&trial.store, &ann(), undo).await;
     trial.status_has(&["is undone"]);
     trial.status_lacks("regressed");
+}
+
+#[test]
+fn an_interrupted_rollout_can_be_undone() {
+    let kup = Kup::new().with("cni.yaml", BROKEN).with("p.kup", ONLY_MANIFEST);
+    kup.run("run p.kup --sim 1+2@v1.33.4 --yes").exits(0);
+    kill_at(&kup, "checking the rollout");
+
+    let status = kup.run("status").stdout;
+    let next = Vec::from_iter(status.lines().filter_map(|line| line.strip_prefix("next: kup ")));
+    assert!(next[0].starts_with("resume") && next[1].ends_with("--step apply-manifest"), "{status}");
+    kup.run(&format!("{} --yes", next[1])).exits(0).prints("is undone");
+}
+
+#[test]
+fn an_on_delete_daemon_set_is_reported_as_untested_without_a_wait() {
+    let manifest = BROKEN.replace("\nspec:", "\nspec:\n  updateStrategy: { type: OnDelete }");
+    let kup = Kup::new().with("cni.yaml", manifest).with("p.kup", ONLY_MANIFEST);
+    let ran = kup.run("run p.kup --sim 1+2@v1.33.4 --yes").exits(0).says("its update strategy is OnDelete");
+    assert!(!ran.stdout.contains("still rolling out"), "{}", ran.stdout);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_checkpoint_waits_for_a_daemon_set_that_an_operator_updates() {
+    for (faults, outcome) in [("", Outcome::Done), ("F82@w5", Outcome::Paused)] {
+        let trial = Trial::of(CHART, &shape(5, &[]), &[], |_| ()).await.with_faults(faults).await;
+        trial.when(has_chart_pods, |world| {
+            world.store.update("daemonsets", "kube-flannel", "kube-flannel-ds", |set| {
+                set["spec"]["template"]["spec"]["containers"][0]["env"] =
+                    json!([{ "name": "FLANNELD_IFACE", "value": "eth1" }]);
+            });
+        });
+        trial.expect(trial.begin().await, outcome);
+
+        if outcome == Outcome::Done {
+            assert!(trial.journal().contains("kube-flannel-ds is still rolling out"), "{}", trial.journal());
+            trial.status_lacks("not fully tested");
+        } else {
+            trial.status_has(&["after `helm upgrade", "--step helm-upgrade"]);
+        }
+    }
 }
