@@ -8,6 +8,7 @@ use engine::scheduler::Input;
 use runtime::journal::Store;
 
 use super::examples::{Run, SLOW, answer, enter, lost_on_w1, run, workers};
+use crate::support::read_injection::failing_reads;
 use crate::support::side_by_side;
 use crate::support::simulation::{Job, Point, Repository, SimulatedRun, ann};
 
@@ -158,4 +159,31 @@ fn no_kill_loses_a_restart_with_or_without_the_journal() {
         })
     });
     assert!(lost.is_empty(), "{lost:#?}");
+}
+
+#[test]
+fn an_unreadable_record_pauses_the_run_and_loses_no_restart() {
+    let shape = "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 1 }]\n";
+    let job = Job { playbook: "p", given: &[], shape };
+    let [failing, corrected] = [FAILS, ""].map(|between| {
+        dsl::check("p.kup", &Playbook(restart_after(FILE, between)), stdlib::PRELUDE).program.unwrap()
+    });
+    let root = tempfile::tempdir().unwrap();
+    let store = Store::new(root.path());
+
+    sim::runtime().block_on(async {
+        let first = SimulatedRun::new(&job, &failing).await;
+        assert_eq!(first.begin(&store, None).await, Some(Outcome::Paused));
+        first.ports.clock.sleep(Duration::from_secs(61)).await;
+
+        let mut second = first.again(&job, &corrected).await;
+        let ports = second.ports.clone();
+        second.ports = failing_reads(&ports, |read| read.contains("/pending-"));
+        assert_eq!(second.begin(&store, None).await, Some(Outcome::Paused));
+
+        second.ports = ports;
+        let resume = Input::StartRun { by: "ann".into(), why: String::new() };
+        assert_eq!(second.resume(&store, &ann(), resume).await, Outcome::Done);
+        assert!(second.changed(&store).iter().any(|key| key.ends_with("restart-service")));
+    });
 }

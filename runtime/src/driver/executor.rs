@@ -379,7 +379,7 @@ impl Executor {
             None => self.check_with_pods(job, claimed).await,
         };
         if let Ok(found) = check {
-            check = Ok(self.with_pending_change(step, found).await);
+            check = self.with_pending_change(step, found).await;
         }
         if let (Ok(found), Some(cx)) = (&check, test_context) {
             let tested = match found {
@@ -648,7 +648,7 @@ impl Executor {
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
         let job = self.before_run(id)?;
         let check = self.warnings.clone().collect(id, job.check()).await?;
-        let check = self.warnings.clone().collect(id, self.with_pending_change(id, check)).await;
+        let check = self.with_pending_change(id, check).await?;
         Ok(self.with_warnings(id, check))
     }
 

@@ -7,6 +7,7 @@ use dsl::program::Effect;
 use engine::check;
 use engine::event::Event;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
 use tokio::task::JoinSet;
 
@@ -29,25 +30,22 @@ impl Executor {
     }
 
     /// Gives work to a step that is done, if another run has left its change pending.
-    pub(super) async fn with_pending_change(&self, id: StepId, found: Check) -> Check {
+    pub(super) async fn with_pending_change(&self, id: StepId, found: Check) -> Result<Check, Failure> {
         let (Check::Done(_), Some((records, change))) = (&found, self.pending_change(id)) else {
-            return found;
+            return Ok(found);
         };
 
+        // The scheduler does not retry a user's command, so the read has its own retries.
         let read = || async move { records.run_of(change).await };
-        match Box::pin(retried(&self.session.ports, read)).await {
-            Ok(Some(run)) if run != self.session.run_id => Check::Needs {
-                current: "changed by an unfinished run".to_string(),
-                desired: "in effect".to_string(),
-                undo_state: check::pending(),
-            },
-            Ok(_) => found,
-            Err(failure) => {
-                let cause = failure.message;
-                warn_in_step(format!("cannot check whether an earlier run left a restart pending: {cause}"));
-                found
-            }
+        let run = Box::pin(retried(&self.session.ports, read)).await?;
+        if run.is_none_or(|run| run == self.session.run_id) {
+            return Ok(found);
         }
+        Ok(Check::Needs {
+            current: "changed by an unfinished run".to_string(),
+            desired: "in effect".to_string(),
+            undo_state: check::pending(),
+        })
     }
 
     /// Records a change before it starts. A failure only warns, because the change may repair the disk or the API.
