@@ -16,7 +16,6 @@ use engine::inventory::Inventory;
 use engine::params::{GivenValue, Origin};
 use engine::plan::{self, Hook, Plan, Step, StepId};
 use engine::problem::Failure;
-use runtime::script::NOT_SENT;
 use runtime::session::Session;
 use sim::Cluster;
 
@@ -238,6 +237,11 @@ impl TestRun {
         let mut read = |_: u64, event: &Event| self.events.push(event.clone());
         let ended = Build::default().drive(&mut witness, &session, test.seed, approvals, &mut read).await;
         self.warnings = cluster.missed_faults();
+        if let Some(url) = cluster.unanswered_get() {
+            self.warnings.push(format!(
+                "a script ended at an unanswered request; to test the rest, add `answer \"GET {url}\" with \"BODY\"`"
+            ));
+        }
         if test.is_playbook {
             self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
         }
@@ -256,7 +260,7 @@ impl TestRun {
                 _ => {}
             }
         }
-        self.read_scripts(test);
+        self.record_failed_hooks(test);
         self.messages.extend(self.failures.iter().cloned());
 
         self.outcome = Some(match ended {
@@ -271,28 +275,13 @@ impl TestRun {
         });
     }
 
-    /// Records the hooks that have failed, which does not stop a run, and the first GET request without an answer.
-    fn read_scripts(&mut self, test: &Test) {
+    /// Records the hooks that have failed, which does not stop a run.
+    fn record_failed_hooks(&mut self, test: &Test) {
         let mut failed = Vec::new();
-        let mut unanswered = None;
         for event in &self.events {
-            match event {
-                Event::HookEnded { end: HookEnd::Failed(why), .. } => {
-                    failed.push(format!("a hook failed: {why}"))
-                }
-                Event::HookEnded { end: HookEnd::Passed(text), .. }
-                | Event::StepDone { value: Value::Text(text), .. } => {
-                    let request = text.split(NOT_SENT).skip(1).find(|request| request.starts_with("GET "));
-                    unanswered = unanswered.or(request);
-                }
-                _ => {}
+            if let Event::HookEnded { end: HookEnd::Failed(why), .. } = event {
+                failed.push(format!("a hook failed: {why}"));
             }
-        }
-        if let Some(request) = unanswered {
-            let url = request.split_whitespace().nth(1).unwrap_or_default().trim_end_matches(';');
-            self.warnings.push(format!(
-                "a script ended at an unanswered request; to test the rest, add `answer \"GET {url}\" with \"BODY\"`"
-            ));
         }
 
         let unexpected = failed.iter().find(|failure| !is_expected(test, failure)).cloned();

@@ -13,7 +13,7 @@ use super::executor::Executor;
 use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
-use crate::script::{self, Answer, NOT_SENT, Placeholders, Request, ScriptResult, Verdict, masked};
+use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
 use crate::secret::Secrets;
 use engine::plan::Plan;
 use engine::problem::Failure;
@@ -102,7 +102,7 @@ impl Script {
 
                         // The simulator could only invent an answer, so the script ends here.
                         let what = if body.is_empty() { String::new() } else { format!(": {body}") };
-                        return Ok(Verdict::Go(format!("{NOT_SENT}{method} {url}{what}")));
+                        return Ok(Verdict::Go(format!("simulated, so not sent: {method} {url}{what}")));
                     }
                 },
             }

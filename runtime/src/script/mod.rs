@@ -41,9 +41,6 @@ const STACK: usize = 512 << 20;
 pub const NAMES: [&str; 9] =
     ["run", "params", "stage", "node", "step", "attempt", "event", "reason", "output"];
 
-/// Precedes the request at which a simulated script ends, because no answer matches it.
-pub const NOT_SENT: &str = "simulated, so not sent: ";
-
 /// The result of running a script.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScriptResult {

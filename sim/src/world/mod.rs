@@ -91,6 +91,8 @@ pub struct World {
     pub(crate) on_crash: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether fault F42 occurs at the first change of its node, and not at a random one.
     pub(crate) crashes_at_first_change: bool,
+    /// The URL of the first GET request from a script that no answer matched.
+    pub(crate) unanswered_get: Option<String>,
     /// The evicted pods that were the last ready one of a workload with several replicas. A large cluster does not record them.
     pub last_pods: Vec<String>,
     /// The parts of changing commands that the simulator has left out, in order.
