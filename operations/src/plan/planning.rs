@@ -314,7 +314,9 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
     // down, the run waits for it when the step starts.
     let (blockers, risks) = failed.into_iter().partition(|(id, failure)| {
         let step = plan.step(*id);
-        let counts = step.preflight || (failure.certain && !may_be_repaired(plan, *id));
+        // A run on plain hosts never connects to a cluster, even if an earlier command starts one.
+        let lacks_cluster = *failure == stdlib::api::no_cluster();
+        let counts = step.preflight || lacks_cluster || (failure.certain && !may_be_repaired(plan, *id));
         counts && !step.maybe && !failure.is_busy()
     });
     (blockers, fails_now, risks)

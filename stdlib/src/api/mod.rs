@@ -51,10 +51,13 @@ const NOT_STATIC: &str = "tier!=control-plane";
 
 /// Returns the client of the cluster, or a failure if kup has none.
 pub fn client(ports: &Ports) -> Result<kube::Client> {
-    ports.kube.clone().ok_or_else(|| {
-        Failure::last("needs a cluster; kup was given hosts only")
-            .with_hint("give kup a kubeconfig, or take this step out of the playbook")
-    })
+    ports.kube.clone().ok_or_else(no_cluster)
+}
+
+/// Returns the failure of a step that needs the API in a run on plain hosts.
+pub fn no_cluster() -> Failure {
+    Failure::last("needs a cluster; kup was given hosts only")
+        .with_hint("give kup a kubeconfig, or take this step out of the playbook")
 }
 
 /// Awaits a call. `what` describes it for error messages that start with "cannot ...".

@@ -190,6 +190,16 @@ fn wrong_names_are_reported_by_the_plan() {
 }
 
 #[test]
+fn a_step_that_needs_the_api_blocks_a_plan_without_a_cluster() {
+    let start = r#"run command "systemctl start kubelet""#;
+    let plan = |steps: String| with_lane(&steps).run("plan p.kup --sim hosts:a");
+    plan(format!("{start}\nuncordon")).exits(4).says("needs a cluster");
+
+    let optional = "let role = read command \"echo db\"\nwhen role == \"node\" { uncordon }";
+    plan(format!("{start}\n{optional}")).exits(0);
+}
+
+#[test]
 fn a_task_of_a_module_hides_a_new_verb_of_kup() {
     let module = "task restart service (name: string) { read command \"echo own ${name}\" }\n";
     let playbook = format!("use ./own\n{}", lane("restart service \"a\""));
