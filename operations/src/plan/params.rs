@@ -60,8 +60,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
             continue;
         }
 
-        // The name of an environment variable cannot contain a dash.
-        let variable = format!("{VARIABLE}{}", param.name.replace('-', "_"));
+        let variable = variable_of(program, &param.name);
         let text = match std::env::var(&variable) {
             Ok(text) => text,
             Err(std::env::VarError::NotPresent) => continue,
@@ -79,6 +78,20 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
         given.insert(param.name.clone(), GivenValue { written, origin, folder: absolute(Path::new("."))? });
     }
     Ok(())
+}
+
+/// Returns the environment variable for a parameter: its exact name if that is set, or else the uppercase form.
+fn variable_of(program: &Program, name: &str) -> String {
+    // The name of an environment variable cannot contain a dash.
+    let variable = |name: &str| format!("{VARIABLE}{}", name.replace('-', "_"));
+    let exact = variable(name);
+    let uppercase = exact.to_ascii_uppercase();
+    if std::env::var_os(&exact).is_some() || std::env::var_os(&uppercase).is_none() {
+        return exact;
+    }
+
+    let is_taken = program.params.iter().any(|other| variable(&other.name) == uppercase);
+    if is_taken { exact } else { uppercase }
 }
 
 /// Parses the `NAME=VALUE` pairs of an option.

@@ -37,6 +37,8 @@ fn the_source_with_the_highest_priority_sets_a_value() {
     assert_eq!(given(&kup, "", "who"), pair("nobody", "default"));
     assert_eq!(given(&kup, "--values values.toml", "who"), pair("file", "values.toml"));
     assert_eq!(given(&kup, "--values values.toml", "times"), pair("3", "values.toml"));
+    let kup = kup.env("KUP_PARAM_WHO", "uppercase");
+    assert_eq!(given(&kup, "", "who"), pair("uppercase", "$KUP_PARAM_WHO"));
     let kup = kup.env("KUP_PARAM_who", "variable");
     let values = "--values values.toml";
     assert_eq!(given(&kup, values, "who"), pair("variable", "$KUP_PARAM_who"));
