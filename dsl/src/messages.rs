@@ -174,6 +174,7 @@ pub(crate) enum Problem<'t> {
     HiddenSetting { name: &'t str, file: &'t str },
     InvalidCommandLine(&'t str),
     UnknownScriptFunction(&'t str),
+    SpaceAfterQuotes,
 }
 
 /// The code of the error that a file is a module. Such a file is then checked as a module.

@@ -10,6 +10,7 @@ mod loops;
 mod missing_result;
 mod policies;
 mod shadowed_name;
+mod trailing_space;
 mod unattended_approval;
 mod unused;
 mod visit;
@@ -49,6 +50,7 @@ const LINTS: &[Lint] = &[
     conditions::when_without_result,
     dead_drain::check,
     missing_result::check,
+    trailing_space::check,
 ];
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in

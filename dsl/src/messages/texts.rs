@@ -752,6 +752,9 @@ impl Problem<'_> {
             Problem::InvalidCommandLine(why) => warning(code::K1025, "the shell cannot parse this command")
                 .label("it would fail during the run")
                 .hint(format!("`sh -n` says: {why}")),
+            Problem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
+                .label("the string starts with a blank line, and keeps its indentation")
+                .hint("remove the whitespace at the end of this line"),
             Problem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
                 .label("the script fails when it gets here")
                 .hint("a script can call its own functions, those of Rhai, and those in `kup doc language`"),
