@@ -37,6 +37,12 @@ fn an_undo_block_finds_its_node_uncordoned() {
 }
 
 #[test]
+fn a_repeated_reboot_gets_its_drain_after_the_undo_of_a_later_one() {
+    let steps = ["drain", "write file \"/etc/a\" text=\"new\"", "reboot always=true", "drain", "uncordon"];
+    assert_eq!(on_workers(&steps), NONE);
+}
+
+#[test]
 fn an_undo_block_can_drain_its_node_itself() {
     assert_eq!(on_workers(&[&command(&["reboot"])]), ["drain-first 3"]);
     assert_eq!(on_workers(&[&command(&["reboot drained"])]), NONE);

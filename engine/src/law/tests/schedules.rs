@@ -111,6 +111,8 @@ fn random_program(dice: &mut Dice, nodes: Vec<(String, bool)>) -> Program {
     let claim = |fact: &str| Claim { fact: fact.into(), of: vec![local(1)], when: None };
     let mut reboot = program.tasks[RESTART as usize].clone();
     reboot.name = "reboot".into();
+    // As in the standard library. A rollback would repeat a service restart, and the enumeration has no rollbacks.
+    reboot.header.kind = program::Kind::Ordinary;
     reboot.header.follows.clear();
     reboot.header.ensures = vec![Claim { of: vec![local(0)], ..claim("kubelet_restarted") }];
     let mut controllers = program.tasks[APPLY as usize].clone();
