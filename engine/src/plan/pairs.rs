@@ -1,13 +1,14 @@
 //! Pairs of steps that surround a change, such as `drain` and `uncordon`, or a command that silences alerts and the one that ends
 //! the silence. A rollback keeps its restarts and waits inside the same pairs.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use dsl::program::Kind;
 use dsl::value::Value;
+use indexmap::IndexMap;
 
 use super::effective_undo::does_the_same;
-use super::{Plan, Step, StepId, service};
+use super::{Plan, ScopeId, Step, StepId, service};
 
 /// A step, and the later one that ends its effect.
 #[derive(Clone, Copy, Debug)]
@@ -22,22 +23,18 @@ pub(crate) struct Pairs(HashMap<String, Vec<Pair>>);
 
 impl Pairs {
     pub(crate) fn of(plan: &Plan) -> Pairs {
-        let mut changes: HashMap<&str, Vec<StepId>> = HashMap::new();
-        for id in plan.ids().filter(|id| plan.step(*id).can_change()) {
-            changes.entry(plan.owner(id).unwrap_or_default()).or_default().push(id);
-        }
-
-        let mut all = HashMap::new();
-        for (node, steps) in changes {
-            let mut pairs: Vec<Pair> = Vec::new();
-            for (index, start) in steps.iter().copied().enumerate() {
-                if pairs.iter().all(|pair| pair.end != start) {
-                    pairs.extend(
-                        ends(plan, start, &steps[index + 1..]).into_iter().map(|end| Pair { start, end }),
-                    );
-                }
+        let index = Index::of(plan);
+        let mut all: HashMap<String, Vec<Pair>> = HashMap::new();
+        let mut ends = HashSet::new();
+        for start in plan.ids().filter(|id| plan.step(*id).can_change()) {
+            if ends.contains(&start) {
+                continue;
             }
-            all.insert(node.to_string(), pairs);
+            for end in index.ends(start) {
+                ends.insert(end);
+                let node = plan.owner(start).unwrap_or_default();
+                all.entry(node.to_string()).or_default().push(Pair { start, end });
+            }
         }
         Pairs(all)
     }
@@ -54,60 +51,127 @@ impl Pairs {
     }
 }
 
-/// Returns the later steps that end the effect of a step. Only the `after` of an attachment can have several.
-fn ends(plan: &Plan, start: StepId, later: &[StepId]) -> Vec<StepId> {
-    let block = |id: StepId| plan.attached_block(plan.step(id).scope);
-    let mut later = later.iter().copied();
-    if plan.attached_point(start).is_some() {
-        let before = block(start).map(|block| block.scope);
-        return later.filter(|id| block(*id).is_some_and(|after| after.before == before)).collect();
-    }
-
-    // The search is quadratic, so it skips the steps that nothing can end.
-    let first = plan.step(start);
-    let takes_out = service::kept_out(first).or(service::rotated_out(first)).is_some();
-    if !takes_out && !has_target(first) && first.undo.steps().len() != 1 {
-        return Vec::new();
-    }
-    Vec::from_iter(later.find(|id| is_end(plan, start, *id)))
+/// What a step must do to end a pair.
+#[derive(PartialEq, Eq, Hash)]
+enum Key<'p> {
+    /// It is in the `after` block that belongs to this `before` block.
+    After(ScopeId),
+    Uncordons(&'p str),
+    RotatesIn(&'p str),
+    /// It runs this command line or script.
+    Line(String),
+    /// It runs this binary or script in this lane.
+    Program(ScopeId, String),
+    /// It sets this service, label or field.
+    Target([Option<String>; 4]),
 }
 
-fn is_end(plan: &Plan, start: StepId, end: StepId) -> bool {
-    let (first, last) = (plan.step(start), plan.step(end));
-    if let Some(node) = service::kept_out(first) {
-        return service::returned(last) == Some(node);
-    }
-    if let Some(node) = service::rotated_out(first) {
-        return service::rotated_in(last) == Some(node);
-    }
-    if first.action != last.action || first.node != last.node || first.args == last.args {
-        return false;
-    }
-
-    if first.kind == Kind::Command {
-        let [undo] = first.undo.steps() else { return false };
-        let is_similar = undo.action == first.action && program(first) == program(last);
-        return does_the_same(undo, last) || (is_similar && surround_drain(plan, start, end));
-    }
-
-    // The same service, label or field is set twice.
-    let is_same = |name: &str| first.args.get(name) == last.args.get(name);
-    has_target(first) && ["name", "key", "of", "namespace"].into_iter().all(is_same)
+/// The possible ends of pairs in plan order, so that a long lane stays fast.
+struct Index<'p> {
+    plan: &'p Plan,
+    /// The changes by [`Plan::owner`] and key.
+    changes: HashMap<(Option<&'p str>, Key<'p>), Vec<StepId>>,
+    drains: Vec<StepId>,
+    uncordons: Vec<StepId>,
 }
 
-fn has_target(step: &Step) -> bool {
-    step.args.contains_key("running") || step.args.contains_key("key")
+impl<'p> Index<'p> {
+    fn of(plan: &'p Plan) -> Index<'p> {
+        let mut changes: HashMap<_, Vec<StepId>> = HashMap::new();
+        for id in plan.ids().filter(|id| plan.step(*id).can_change()) {
+            let step = plan.step(id);
+            let mut keys = vec![
+                plan.attached_block(step.scope).and_then(|block| block.before).map(Key::After),
+                service::returned(step).map(Key::Uncordons),
+                service::rotated_in(step).map(Key::RotatesIn),
+                target(step),
+            ];
+            if step.kind == Kind::Command {
+                keys.extend([Some(Key::Line(line(&step.args))), Some(program(plan, id))]);
+            }
+            for key in keys.into_iter().flatten() {
+                changes.entry((plan.owner(id), key)).or_default().push(id);
+            }
+        }
+
+        let drains = plan.ids().filter(|id| service::kept_out(plan.step(*id)).is_some()).collect();
+        let uncordons = plan.ids().filter(|id| service::returned(plan.step(*id)).is_some()).collect();
+        Index { plan, changes, drains, uncordons }
+    }
+
+    /// Returns the later steps that end the effect of a step. Only the `after` of an attachment can have several.
+    fn ends(&self, start: StepId) -> Vec<StepId> {
+        if self.plan.attached_point(start).is_some()
+            && let Some(before) = self.plan.attached_block(self.plan.step(start).scope)
+        {
+            return self.later(start, Key::After(before.scope)).to_vec();
+        }
+        Vec::from_iter(self.end(start))
+    }
+
+    fn end(&self, start: StepId) -> Option<StepId> {
+        let plan = self.plan;
+        let first = plan.step(start);
+        if let Some(node) = service::kept_out(first) {
+            return self.later(start, Key::Uncordons(node)).first().copied();
+        }
+        if let Some(node) = service::rotated_out(first) {
+            return self.later(start, Key::RotatesIn(node)).first().copied();
+        }
+
+        let has_other_args = |id: &StepId| {
+            let last = plan.step(*id);
+            first.action == last.action && first.node == last.node && first.args != last.args
+        };
+        if first.kind != Kind::Command {
+            return self.later(start, target(first)?).iter().copied().find(has_other_args);
+        }
+
+        // A command ends with its own undo, or with a similar command on the other side of a drain.
+        let [undo] = first.undo.steps() else { return None };
+        if undo.action != first.action {
+            return None;
+        }
+        let mut same_line = self.later(start, Key::Line(line(&undo.args))).iter().copied();
+        let exact = same_line.find(|id| has_other_args(id) && does_the_same(undo, plan.step(*id)));
+        let similar = self.similar_after_drain(start).iter().copied().find(has_other_args);
+        exact.into_iter().chain(similar).min()
+    }
+
+    /// Returns the commands in the lane of a command that run the same binary after the next drain and uncordon.
+    fn similar_after_drain(&self, start: StepId) -> &[StepId] {
+        let Some(drain) = after(&self.drains, start).first() else { return &[] };
+        let Some(uncordon) = after(&self.uncordons, start).first() else { return &[] };
+        after(self.later(start, program(self.plan, start)), *drain.max(uncordon))
+    }
+
+    /// Returns the later changes for the node of a step that have a key.
+    fn later(&self, start: StepId, key: Key<'p>) -> &[StepId] {
+        let Some(steps) = self.changes.get(&(self.plan.owner(start), key)) else { return &[] };
+        after(steps, start)
+    }
 }
 
-/// Returns the script of a step, or the first word of its command line.
-fn program(step: &Step) -> Option<String> {
-    let line = step.args.values().next().map(Value::to_string)?;
-    line.split_whitespace().next().map(str::to_string)
+fn after(sorted: &[StepId], id: StepId) -> &[StepId] {
+    &sorted[sorted.partition_point(|other| *other <= id)..]
 }
 
-fn surround_drain(plan: &Plan, start: StepId, end: StepId) -> bool {
-    let between = &plan.steps[start.0 as usize..end.0 as usize];
-    plan.lane_or_stage(start) == plan.lane_or_stage(end)
-        && between.iter().any(|step| service::kept_out(step).is_some())
-        && between.iter().any(|step| service::returned(step).is_some())
+fn target(step: &Step) -> Option<Key<'_>> {
+    if !step.args.contains_key("running") && !step.args.contains_key("key") {
+        return None;
+    }
+    Some(Key::Target(
+        ["name", "key", "of", "namespace"].map(|name| step.args.get(name).map(Value::to_string)),
+    ))
+}
+
+/// Returns the command line or the script in the arguments of a command.
+fn line(args: &IndexMap<String, Value>) -> String {
+    args.values().next().map(Value::to_string).unwrap_or_default()
+}
+
+fn program(plan: &Plan, id: StepId) -> Key<'_> {
+    let line = line(&plan.step(id).args);
+    let first_word = line.split_whitespace().next().unwrap_or_default();
+    Key::Program(plan.lane_or_stage(id), first_word.to_string())
 }

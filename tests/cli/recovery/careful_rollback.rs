@@ -96,3 +96,15 @@ fn a_run_pauses_before_the_undo_of_a_refused_local_command() {
     let kup = run("1+1@v1.36.8", &[&each("workers", &[refused])], 3);
     assert_eq!(roll_back(&kup, 0), "s0/w1/run-command");
 }
+
+#[test]
+fn a_restart_stays_between_the_commands_that_surrounded_it() {
+    let mute = r#"run command "echo mute" { undo { run command "echo unmute" } }"#;
+    let unmute = r#"run command "echo unmute" { undo { run command "echo mute" } }"#;
+    let restart = r#"run command "systemctl restart app" { allow no-undo "it only restarts" }"#;
+    let kup = run("1+1@v1.36.8", &[&each("workers", &[mute, FILE, restart, unmute])], 0);
+    assert_eq!(
+        roll_back(&kup, 0),
+        "s0/w1/run-command#3 s0/w1/write-file s0/w1/run-command#2 s0/w1/run-command"
+    );
+}
