@@ -108,3 +108,45 @@ fn a_restart_stays_between_the_commands_that_surrounded_it() {
         "s0/w1/run-command#3 s0/w1/write-file s0/w1/run-command#2 s0/w1/run-command"
     );
 }
+
+#[test]
+fn a_failed_wait_is_postponed_until_its_cause_in_an_earlier_stage_is_undone() {
+    let cause = each("workers", &[r#"ensure service "kubelet" running=false"#, "soak 2m"]);
+    let kup = run("1+1@v1.36.8", &[&cause, &each("workers", &[FILE, "wait healthy { timeout 1m }"])], 3);
+    assert_eq!(roll_back(&kup, 0), "s1/w1/write-file s0/w1/ensure-service s1/w1/wait-healthy");
+}
+
+#[test]
+fn health_waits_are_postponed_until_both_broken_etcd_members_are_restored() {
+    let keep = r#"run command "touch /etc/a" keeps="/etc/kubernetes/manifests/etcd.yaml""#;
+    let remove = r#"run command "rm /etc/kubernetes/manifests/etcd.yaml" {
+        allow no-undo "the first stage keeps it"
+        allow one-control-plane-at-a-time "a test"
+    }"#;
+    let two = "rest(control_plane)";
+    let kup = run("3+1@v1.36.8", &[&each(two, &[keep, "wait healthy"]), &each(two, &[remove]), "soak 3m"], 3);
+    assert_eq!(
+        roll_back(&kup, 0),
+        "s0/cp3/run-command s0/cp2/run-command s0/cp2/wait-healthy s0/cp3/wait-healthy"
+    );
+}
+
+#[test]
+fn a_broken_api_server_is_rolled_back_first() {
+    let manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml";
+    let later = r#"run command "touch /etc/a" keeps="/etc/a" on=first(rest(control_plane))"#;
+    for (command, order) in [("rm", "s0/run-command s1/run-command"), ("ls", "s1/run-command s0/run-command")]
+    {
+        let first =
+            format!(r#"run command "{command} {manifest}" keeps="{manifest}" on=first(control_plane)"#);
+        let kup = run("3+1@v1.36.8", &[&first, later, "soak 3m"], 0);
+        assert_eq!(roll_back(&kup, 0), order);
+    }
+}
+
+#[test]
+fn after_a_batch_a_bad_undo_reaches_only_one_node() {
+    let workers = each("workers batch=3", &[FILE, r#"wait until "cat /etc/a" { timeout 1m }"#]);
+    let kup = run("1+3@v1.36.8", &[&workers], 0);
+    assert_eq!(roll_back(&kup, 6).matches("write-file").count(), 1);
+}
