@@ -150,3 +150,13 @@ fn after_a_batch_a_bad_undo_reaches_only_one_node() {
     let kup = run("1+3@v1.36.8", &[&workers], 0);
     assert_eq!(roll_back(&kup, 6).matches("write-file").count(), 1);
 }
+
+#[test]
+fn a_rollback_waits_for_the_kubelet_after_it_restores_a_directory_with_manifests() {
+    for (kept, waits) in [("manifests", true), ("*/*.yaml", true), ("audit.yaml", false)] {
+        let change = format!(r#"run command "true" keeps="/etc/kubernetes/{kept}""#);
+        let kup = run("3+1@v1.36.8", &[&each("control_plane", &[&change])], 0);
+        let ran = kup.run("rollback --yes").exits(0);
+        assert_eq!(ran.stdout.contains("the kubelet may restart a static pod"), waits, "{kept}");
+    }
+}

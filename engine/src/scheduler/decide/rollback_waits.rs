@@ -156,7 +156,7 @@ impl Scheduler {
         }
 
         let later: Vec<StepId> = plan.steps_beside(id).filter(|other| *other > id).collect();
-        let may_restart = plan.step(id).args.values().any(|value| value.to_string().contains(law::MANIFESTS))
+        let may_restart = may_change_manifest(plan.step(id))
             || later.iter().any(|other| plan.step(*other).kind == Kind::Soak);
         may_restart && !later.iter().any(|wait| plan.step(*wait).is_wait() && self.repeats_wait(*wait, node))
     }
@@ -179,6 +179,18 @@ impl Scheduler {
             Failure::last(problem).because(failure.reason()).with_hint(Advice::new(&hint, skip, ""));
         Failure { timed_out: failure.timed_out, ..explained }
     }
+}
+
+/// Returns whether a step mentions the directory of the static pods, or keeps a directory or a pattern that may cover it.
+fn may_change_manifest(step: &Step) -> bool {
+    let directory = law::MANIFESTS.trim_end_matches('/');
+    if step.args.values().any(|value| value.to_string().contains(directory)) {
+        return true;
+    }
+
+    let Some(Value::List(kept)) = step.args.get("keeps") else { return false };
+    let mut prefixes = kept.iter().filter_map(|path| path.as_text()?.split(['*', '?', '[']).next());
+    prefixes.any(|prefix| directory.starts_with(prefix))
 }
 
 /// Returns whether the last of some changes sets up or restarts something that their undos remove.
