@@ -232,7 +232,9 @@ impl Judge<'_> {
 
             // The laws judge kup's own verbs better than a model that lacks the effect of one of them.
             let lacks_effect = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.step(id).changes());
-            let is_useful = self.has_own_lines || !(lacks_effect || pass.unreached.is_empty());
+            // The model lacks the user's objects, which must not keep the rollback from being rehearsed.
+            let is_custom = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.needs_replay(id));
+            let is_useful = self.has_own_lines || is_custom || !(lacks_effect || pass.unreached.is_empty());
             let may_repeat = is_useful && self.violations.is_empty() && self.passes < MAX_PASSES;
             if pass.is_finished || !may_repeat || !self.assume_more(&pass, way) {
                 return Ok(pass);
@@ -247,6 +249,12 @@ impl Judge<'_> {
             Some(Stop::Step(id, failure, damage)) => {
                 let step = pass.plan.step(*id);
                 let text = || {
+                    if way.rolls_back {
+                        return format!(
+                            "`{}` succeeds, although it fails in the simulated rollback: {}",
+                            step.text, failure.message
+                        );
+                    }
                     format!(
                         "`{}` succeeds, although it fails in the simulation{}",
                         step.text,

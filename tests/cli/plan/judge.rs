@@ -307,6 +307,22 @@ fn a_reboot_that_the_simulator_does_not_reach_needs_a_drain_or_an_acceptance() {
 }
 
 #[test]
+fn the_rollback_of_a_playbook_without_undo_blocks_is_rehearsed() {
+    for change in [r#"write file "/etc/a" text="new""#, r#"run command "touch /etc/a" keeps="/etc/a""#] {
+        let text = each("workers", &format!("{change}\nwait until \"cat /etc/a\" {{ timeout 1m }}"));
+        is_accepted(&text, "1+1@v1.33.4")
+            .says("fails in the simulated rollback: this wait does not pass on w1");
+    }
+}
+
+#[test]
+fn a_plan_is_rehearsed_past_an_object_that_the_model_lacks() {
+    let field = r#"ensure field "data.a" "b" of="ConfigMap/app" namespace="default""#;
+    let text = format!("playbook \"Field\"\nstage work {{\n{field}\n}}\n");
+    is_accepted(&text, "1+1@v1.33.4").says("note: the rehearsal assumes that `ensure field");
+}
+
+#[test]
 fn a_plan_with_only_verbs_of_kup_is_rehearsed_past_a_wait() {
     let text =
         after("wait rollout deployment \"api\" namespace=\"other\"", "drain\nreboot always=true\nuncordon");
