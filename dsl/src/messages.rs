@@ -102,6 +102,7 @@ pub(crate) enum Problem<'t> {
     NoStages,
     EmptyUndo,
     OnlyDuringTheRun { name: &'t str, what: &'t str },
+    ResultInOwnBlock(&'t str),
     ResultOutOfScope { name: &'t str, why: &'t str },
     NoResult(&'t str),
     MisplacedGives,

@@ -135,8 +135,8 @@ struct Checker<'a> {
     scopes: Vec<Verbs>,
     /// The number of words in the longest verb.
     longest: usize,
-    /// The names of all `let`s, with the first place in each file. Computed when it is first needed.
-    lets: OnceCell<HashMap<(FileId, &'a str), u32>>,
+    /// The names of all `let`s, with their first place in each file: the step's block, if it has one. Computed on demand.
+    lets: OnceCell<HashMap<(FileId, &'a str), Span>>,
     /// The number of names of large sets that can still be compared with mistyped ones.
     comparisons: Cell<usize>,
     /// Names whose declaration has an error. References to them are not reported as further errors.

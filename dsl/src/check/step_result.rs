@@ -156,15 +156,19 @@ impl<'a> Checker<'a> {
     }
 
     /// Explains why a name is not in scope, if a `let` elsewhere in the file declares it.
-    pub(super) fn result_elsewhere(&self, name: &str, at: Span) -> Option<&'static str> {
+    pub(super) fn result_elsewhere<'n>(&self, name: &'n str, at: Span) -> Option<Problem<'n>> {
         let first = *self.lets.get_or_init(|| self.all_lets()).get(&(at.file, name))?;
-        Some(match first < at.start {
-            true => "its `let` is in another block, lane or stage, or in a `when` that may be skipped",
-            false => "its `let` comes later",
-        })
+        if at.start <= first.start {
+            return Some(Problem::ResultOutOfScope { name, why: "its `let` comes later" });
+        }
+        if at.end <= first.end {
+            return Some(Problem::ResultInOwnBlock(name));
+        }
+        let why = "its `let` is in another block, lane or stage, or in a `when` that may be skipped";
+        Some(Problem::ResultOutOfScope { name, why })
     }
 
-    fn all_lets(&self) -> HashMap<(FileId, &'a str), u32> {
+    fn all_lets(&self) -> HashMap<(FileId, &'a str), Span> {
         let mut lets = Vec::new();
         for item in self.loaded.modules.iter().flat_map(|module| &module.ast.items) {
             match item {
@@ -175,8 +179,8 @@ impl<'a> Checker<'a> {
             }
         }
         let mut first = HashMap::with_capacity(lets.len());
-        for span in lets {
-            first.entry((span.file, self.text(span))).or_insert(span.start);
+        for (name, block) in lets {
+            first.entry((name.file, self.text(name))).or_insert(block.unwrap_or(name));
         }
         first
     }
@@ -196,11 +200,11 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Collects the names that `let` declares in a block.
-fn bindings(block: &ast::Block, into: &mut Vec<Span>) {
+/// Collects the names that `let` declares in a block, each with the block of its step.
+fn bindings(block: &ast::Block, into: &mut Vec<(Span, Option<Span>)>) {
     for stmt in &block.stmts {
-        if let Stmt::Let(name, _) = stmt {
-            into.push(*name);
+        if let Stmt::Let(name, step) = stmt {
+            into.push((*name, step.block.as_ref().map(|block| block.span)));
         }
         stmt.blocks().into_iter().for_each(|block| bindings(block, into));
     }

@@ -27,8 +27,8 @@ impl<'a> Checker<'a> {
         if self.broken_names.contains(name) {
             return Problem::Consequence.at(span);
         }
-        if let Some(why) = self.result_elsewhere(name, span) {
-            return Problem::ResultOutOfScope { name, why }.at(span);
+        if let Some(problem) = self.result_elsewhere(name, span) {
+            return problem.at(span);
         }
         if let Some(hint) = self.meaning_elsewhere(frame, name) {
             return Problem::UnknownName { name, hint: &hint }.at(span);

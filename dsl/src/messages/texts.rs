@@ -405,6 +405,11 @@ impl Problem<'_> {
                     .label("not in scope")
                     .hint("a result is known from the line after its `let` to the end of that block")
             }
+            Problem::ResultInOwnBlock(name) => {
+                error(code::K0418, format!("the result `{name}` is not known in the block of its own step"))
+                    .label("the step can fail before it has a result")
+                    .hint("let the command save the value in a file, and read that file in its `undo`")
+            }
             Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` has no result"))
                 .label("no result to name")
                 .hint("remove `let`; `kup doc VERB` shows the result of a verb"),

@@ -200,6 +200,12 @@ fn a_step_that_needs_the_api_blocks_a_plan_without_a_cluster() {
 }
 
 #[test]
+fn an_undo_that_uses_its_own_result_gets_a_hint() {
+    let step = r#"let id = run command "snapshot" { undo { run command "revert ${id}" } }"#;
+    with_lane(step).run("plan p.kup --sim c.toml").exits(2).says("save the value in a file");
+}
+
+#[test]
 fn a_task_of_a_module_hides_a_new_verb_of_kup() {
     let module = "task restart service (name: string) { read command \"echo own ${name}\" }\n";
     let playbook = format!("use ./own\n{}", lane("restart service \"a\""));
