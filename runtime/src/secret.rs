@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dsl::program::ExprKind;
 use dsl::value::{Secret, Value};
 use indexmap::IndexSet;
 
@@ -126,7 +127,7 @@ impl Secrets {
         self.note_written(plan);
 
         let mut result = Ok(());
-        for secret in secrets_in(plan.values()) {
+        for secret in secrets_in(plan.values().chain(beside_results(plan))) {
             // The others must be known even if one is missing, because they are masked.
             result = result.and(self.reveal(secret).await.map(drop));
         }
@@ -149,7 +150,7 @@ impl Secrets {
     /// Reads the secrets of a plan that are in variables and files, because the answers of its probes can contain them.
     /// The commands of other secrets only run when the run starts.
     pub(crate) async fn reveal_for_plan(&self, plan: &Plan) {
-        for secret in secrets_in(plan.values().chain(of_hooks(plan))) {
+        for secret in secrets_in(plan.values().chain(beside_results(plan)).chain(of_hooks(plan))) {
             if !matches!(secret, Secret::Command(_)) {
                 // The run reports a missing secret.
                 let _ = self.reveal(secret).await;
@@ -306,6 +307,23 @@ impl SecretSource for Closed {
 /// Returns the arguments of all hooks.
 fn of_hooks(plan: &Plan) -> impl Iterator<Item = &Value> {
     plan.hooks.iter().flat_map(|hook| &hook.steps).flat_map(|step| step.args.values())
+}
+
+/// Returns the known parts of the arguments that also contain a step's result.
+fn beside_results(plan: &Plan) -> Vec<&Value> {
+    let mut values = Vec::new();
+    for step in &plan.steps {
+        let of_undo = step.undo.steps().iter().flat_map(|undo| undo.later.values());
+        for argument in step.later.values().chain(of_undo) {
+            argument.any(&mut |part| {
+                if let ExprKind::Literal(value) = &part.kind {
+                    values.push(value);
+                }
+                false
+            });
+        }
+    }
+    values
 }
 
 /// Returns the secrets in some values. Each is only read once, also if many steps use it.

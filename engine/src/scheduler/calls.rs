@@ -182,6 +182,11 @@ impl Scheduler {
         })
     }
 
+    /// Returns whether a step has read a secret, and returned its source.
+    pub fn has_secret_result(&self, id: StepId) -> bool {
+        matches!(self.state.step(id).value, Some(Value::Secret(_))) && !self.plan.step(id).can_change()
+    }
+
     /// Returns `.changed` of a step, or `None` if it has not ended.
     fn changed_result(&self, id: StepId) -> Option<bool> {
         let record = self.state.steps.get(id.0 as usize)?;

@@ -19,6 +19,7 @@ mod culprits;
 mod downloads;
 mod executor;
 mod hook;
+mod host_secrets;
 mod node_tests;
 mod pending_changes;
 mod previews;
@@ -110,6 +111,7 @@ pub async fn drive(
 ) -> Result<Outcome, RunError> {
     let mut driver = Driver::new(run, inputs, sink);
     driver.executor.remove_test_pods().await;
+    driver.executor.reread_secrets(driver.scheduler).await;
     loop {
         let is_full = driver.collect_round().await?;
         driver.record()?;

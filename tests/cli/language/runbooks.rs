@@ -65,6 +65,22 @@ fn sensitive_output_and_a_secret_from_a_node_are_not_stored() {
     expect_after(kup, r#"ensure line "/etc/b" "pw=hunter2""#);
 }
 
+#[test]
+fn the_secrets_of_a_template_stay_masked_after_a_pause() {
+    let playbook = lane(
+        r#"write file "/etc/key" text="hun\${REST}" values="REST=ter2"
+           let key = read secret "cat /etc/key"
+           write file "/etc/b" text="\${A} and \${B}" secrets={ name: "A", value: key }, { name: "B", value: token }
+           read command "cat /etc/b" { approve "Print it?" }"#,
+    );
+    let playbook = playbook + "param token: secret = env(\"TOKEN\")\n";
+    let kup = Kup::new().with("p.kup", playbook).env("TOKEN", "swordfish");
+    kup.run("run p.kup --sim hosts:a --yes").exits(3);
+
+    let run = kup.run("status --json").json().remove(0)["run"].as_str().unwrap().to_string();
+    kup.run(&format!("approve {run}")).exits(0).prints("*** and ***");
+}
+
 const RUNBOOK: &str = r#"
     write file "/etc/mode" text="old"
     drain
