@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::support::simulation::{Repository, planned};
 use crate::support::tool;
 
-const PACKAGES: [&str; 6] = ["old", "base", "app", "rival", "late", "typo"];
+const PACKAGES: [&str; 7] = ["old", "base", "app", "rival", "late", "typo", "l.te"];
 
 /// Sends the commands about [`PACKAGES`] to the real tools, and all others to the simulator.
 #[derive(Clone)]
@@ -103,6 +103,9 @@ fn expect_dry_runs(tool: &str) {
             start,
             "`typo`",
         );
+    }
+    if manager == "apt" {
+        expect("ensure packages \"l.te\"", "error: no repository", "`l.te`");
     }
     expect("ensure packages \"rival\"", "error: cannot install rival", " old");
     expect("ensure packages \"base\" installed=false", "error: cannot remove base", " app");

@@ -149,6 +149,8 @@ impl Tool for Apt {
         let mut refusals = dry_run::missing(&output, names, "Unable to locate package ", "\n");
         refusals.extend(dry_run::missing(&output, names, "Package '", "' has no installation candidate"));
         refusals.extend(dry_run::missing(&output, names, "' instead of '", "'"));
+        // apt reads an unknown name with a `.` or `+` as a pattern.
+        refusals.extend(dry_run::missing(&output, names, "' for regex '", "'"));
         for line in output.stdout.lines() {
             if let ["Remv" | "Purg", name, ..] = line.split(' ').collect::<Vec<_>>()[..] {
                 refusals.push(dry_run::conflict(&format!("this would remove {name}")));
