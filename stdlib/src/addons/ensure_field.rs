@@ -366,6 +366,10 @@ fn difference(old: &Json, new: &Json) -> Json {
 fn shown(value: &Json) -> String {
     match value {
         Json::Null => "no value".to_string(),
+        // A config file can contain a password. `--diff` shows its lines, and masks them.
+        Json::String(text) if text.lines().count() > 1 => {
+            format!("a string of {} lines", text.lines().count())
+        }
         value => value.to_string().chars().take(120).collect(),
     }
 }
@@ -373,6 +377,12 @@ fn shown(value: &Json) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_config_file_is_not_printed() {
+        assert_eq!(shown(&json!("a=1\npassword=x\n")), "a string of 2 lines");
+        assert_eq!(shown(&json!("ipvs")), "\"ipvs\"");
+    }
 
     #[test]
     fn a_patch_has_only_what_changes() {
