@@ -54,7 +54,7 @@ const ELSEWHERE: [&str; 8] =
 /// Verbs that the contract cannot cover: helm runs on the user's computer, and the only member of an etcd
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
-/// The verbs for a user's own services, packages and objects have the row `runbook`.
+/// The verbs for a user's own files, secrets, services, packages and objects have the row `runbook`.
 const ALONE: [&str; 17] = [
     "check release",
     "helm upgrade",
@@ -69,7 +69,6 @@ const ALONE: [&str; 17] = [
     "ensure line",
     "ensure packages",
     "ensure service",
-    // No lab scenario has this one yet. It only sends the user's command, as `read command` does.
     "read secret",
     "require",
     "restart service",

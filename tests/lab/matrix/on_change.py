@@ -1,4 +1,4 @@
-"""The part `on-change` of the scenario `runbook`: a package check, a diff, a restart on change and an undo conflict."""
+"""The part `on-change` of the scenario `runbook`: a package check, a diff, a restart on change, an undo conflict and secrets."""
 
 import json
 import shlex
@@ -19,6 +19,14 @@ mkdir -p /etc/systemd/system/old-agent.service.d
 printf '[Service]\nEnvironmentFile={CONFIG}\n' > /etc/systemd/system/old-agent.service.d/config.conf
 systemctl daemon-reload
 systemctl restart old-agent"""
+
+KEY, PIN = "key-7c1f09be", "pin-52ad6e30"
+SET_UP_SECRETS = f"""set -e
+umask 077
+echo {KEY} > /root/agent.key
+echo {PIN} > /root/agent.pin
+mkdir -p /etc/agent.d
+echo old | tee /etc/agent.d/a.conf > /etc/agent.d/b.conf"""
 
 
 def process(cluster: Cluster, node: str) -> str:
@@ -54,6 +62,34 @@ def disturbed_by_run(trial: Any) -> list[str]:
     return [node for node in cluster.workers if before[node] - running(node)]
 
 
+def secrets_and_patterns(trial: Any) -> None:
+    """Runs and rolls back `read secret`, a template with a secret, `sensitive`, and `keeps` with a pattern."""
+    cluster = trial.cluster
+    for worker in cluster.workers:
+        cluster.on(worker, SET_UP_SECRETS)
+
+    def expect_files(listing: str, files: list[str]) -> None:
+        for worker in cluster.workers:
+            found = cluster.on(worker, f"cd /etc/agent.d && for f in $({listing}); do echo $f $(stat -c %a $f) $(cat $f); done")
+            assert found.splitlines() == files, f"/etc/agent.d on {worker} contains {found!r}"
+
+    code = trial.start(str(HERE / "matrix/secrets.kup"))
+    assert code == 0, f"kup exits with {code}: {trial.status().get('causes')}"
+    expect_files("ls", ["a.conf 600 new", "c.conf 600 old", f"login 600 key={KEY}"])
+
+    run = trial.status()["run"]
+    code = trial.kup("rollback", run, "--yes")
+    assert code == 0, f"the rollback exits with {code}"
+    expect_files("ls -A", ["a.conf 600 old", "b.conf 600 old"])
+
+    files = [path for path in (cluster.folder / "state/runs" / run).rglob("*") if path.is_file()]
+    stored = "".join(path.read_text(errors="replace") for path in files)
+    assert "(sensitive output)" in stored, "the journal lacks the sensitive step"
+    for secret in (KEY, PIN):
+        assert secret not in stored + json.dumps(trial.events), f"kup has stored or printed {secret}"
+    trial.passed.append("secrets.kup")
+
+
 def on_change(trial: Any) -> None:
     cluster, node = trial.cluster, trial.cluster.workers[0]
     for worker in cluster.workers:
@@ -86,3 +122,4 @@ def on_change(trial: Any) -> None:
         expect_config(cluster, worker, OLD if worker == node else NEW)
     trial.expect(trial.old)
     trial.passed.append("on-change.kup")
+    secrets_and_patterns(trial)
