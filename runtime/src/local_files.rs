@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
+use dsl::program::Kind;
 use dsl::value::Value;
 use engine::hash::Sha256;
 use engine::local_path;
@@ -15,6 +16,9 @@ use indexmap::IndexMap;
 
 use crate::action::Actions;
 use crate::file;
+
+/// The maximum size of a written file in bytes. kup holds it in memory for each node.
+pub const MAX_SIZE: usize = 64 << 20;
 
 type Arguments = IndexMap<String, Value>;
 
@@ -35,6 +39,19 @@ pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTr
             paths.insert(path.as_str());
         }
     }
+
+    // The step refuses a larger source, so hashing it would only delay the error.
+    for step in plan.steps.iter().filter(|step| step.kind == Kind::File) {
+        for value in step.args.values() {
+            if let Value::Path(path) = value
+                && let Ok(file) = local_path(playbook_dir, path)
+                && fs::metadata(file).is_ok_and(|about| about.len() > MAX_SIZE as u64)
+            {
+                paths.remove(path.as_str());
+            }
+        }
+    }
+
     // A `path` that is a folder receives files, such as snapshots.
     paths.retain(|path| local_path(playbook_dir, path).is_ok_and(|path| !path.is_dir()));
     let hashed = paths.union(&sources).filter_map(|path| Some((path.to_string(), hash(playbook_dir, path)?)));

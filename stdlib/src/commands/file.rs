@@ -1,13 +1,12 @@
 //! A file of the user on a host.
 
+use runtime::local_files::MAX_SIZE;
+
 use crate::host::hash;
 use crate::verb::*;
 
 /// The format for `stat`: the mode, the user and the group by their numbers, then by their names, the size and the type.
 const FORMAT: &str = "%a|%u|%g|%U|%G|%s|%F";
-
-/// The maximum size of a written file in bytes. kup holds it in memory for each node.
-const MAX_SIZE: usize = 64 << 20;
 
 /// A file on its host.
 pub(super) struct File<'c> {

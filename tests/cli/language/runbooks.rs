@@ -221,6 +221,14 @@ fn an_undo_that_uses_its_own_result_gets_a_hint() {
     with_lane(step).run("plan p.kup --sim c.toml").exits(2).says("save the value in a file");
 }
 
+/// Hashing this sparse file would exceed the test's timeout.
+#[test]
+fn a_huge_source_is_refused_without_being_read() {
+    let kup = with_lane(r#"write file "/etc/a" from="./huge""#);
+    std::fs::File::create(kup.path("huge")).unwrap().set_len(500 << 30).unwrap();
+    kup.run("plan p.kup --sim hosts:a").exits(4).says("larger than 64 MiB");
+}
+
 #[test]
 fn a_task_of_a_module_hides_a_new_verb_of_kup() {
     let module = "task restart service (name: string) { read command \"echo own ${name}\" }\n";
