@@ -12,6 +12,7 @@ use crate::check::batch_size;
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::node_command::for_node;
+use crate::printed::look_equal;
 use crate::program::{Expr, ExprKind, Func, Op, Set};
 use crate::value::{Batch, CHANGED, Minor, Secret, Type, Value, Version};
 
@@ -380,11 +381,14 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
     value.ok_or_else(|| Problem::OutOfRange(why).at(expr.span))
 }
 
-/// Compares two values. Strings, words, paths and node names are equal if their texts are equal.
+/// Compares two values. Strings, words, paths and node names are equal if their texts look equal.
 fn same(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Version(v), Value::Minor(m)) | (Value::Minor(m), Value::Version(v)) => v.minor() == *m,
-        _ => left.as_text().map_or_else(|| left == right, |text| right.as_text() == Some(text)),
+        _ => match (left.as_text(), right.as_text()) {
+            (Some(left), Some(right)) => look_equal(left, right),
+            _ => left == right,
+        },
     }
 }
 

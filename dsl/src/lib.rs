@@ -19,6 +19,7 @@ pub mod node_command;
 mod parse;
 pub mod partial_eval;
 pub mod playbook_test;
+pub mod printed;
 pub mod program;
 mod quantity;
 mod scope;

@@ -59,10 +59,13 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
         return Err(Failure::last(text).with_hint("let the command write to a file, or add `| base64`"));
     }
 
-    // A single line is a value, such as a version. Its line end would break each comparison.
-    let lines: Vec<&str> = masked.lines().filter(|line| !line.trim().is_empty()).collect();
+    // A single line is a value, such as a version. Later commands need it without its colours and its newline.
+    let lines: Vec<&str> =
+        masked.lines().filter(|line| !failure::printable(line).trim().is_empty()).collect();
     if lines.len() <= 1 {
-        return Ok(lines.concat());
+        let columns: Vec<String> = lines.concat().split('\t').map(failure::printable).collect();
+        // A colour inside a secret has hidden it from the first masking.
+        return Ok(cx.secrets.mask(columns.join("\t")));
     }
     if masked != printed {
         let text = "its output contains a secret of this run, and kup stores no secret in a result";
@@ -104,7 +107,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_single_line_has_no_line_end() {
+    async fn a_single_line_has_no_line_end_and_no_colours() {
+        assert_eq!(result("\u{1b}[32mok\n\u{1b}[0m", true).as_deref(), Ok("ok"));
         assert_eq!(result("2.4.1\r\n", true).as_deref(), Ok("2.4.1"));
         assert_eq!(result("\n a\tb \n\n", true).as_deref(), Ok(" a\tb "));
         assert_eq!(result("\n", true).as_deref(), Ok(""));

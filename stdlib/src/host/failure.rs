@@ -1,6 +1,7 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
+pub use dsl::printed::printable;
 use runtime::port::{Obstacle, ShellError, advice};
 
 use crate::basics::*;
@@ -220,31 +221,6 @@ fn last_lines(clean: &str) -> String {
         Some((cut, _)) => end[cut..].split_once('\n').map_or(&end[cut..], |(_, rest)| rest).to_string(),
         None => end,
     }
-}
-
-/// Removes control characters and escape sequences, which could change the terminal.
-pub fn printable(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '\u{1b}' if chars.peek() == Some(&'[') => {
-                chars.next();
-                // The first byte between `@` and `~` ends the sequence.
-                while chars.next().is_some_and(|c| !('@'..='~').contains(&c)) {}
-            }
-            '\n' => out.push('\n'),
-            '\t' => out.push(' '),
-            c if c.is_control() || is_bidi(c) => {}
-            c => out.push(c),
-        }
-    }
-    out
-}
-
-/// Returns whether a character changes the text direction.
-fn is_bidi(c: char) -> bool {
-    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
