@@ -115,6 +115,10 @@ pub(crate) async fn check(
             }
         } else if let Err(failure) = addon.versions(to) {
             findings.refuse(nameless(failure.message).with_hint(failure.hint));
+        } else if !addon.fits && args::is(cx, "addons", "basic") && !BASIC.contains(&name.as_str()) {
+            let text = format!("add-on {name} {} does not support {to}", addon.version);
+            let hint = "to upgrade it, add `addons=all` to `check eks` and `upgrade eks control plane`";
+            findings.warn(nameless(text).with_hint(hint));
         }
     }
 
@@ -214,6 +218,25 @@ mod tests {
         assert!(
             judge(&[], &[EBS]).await.unwrap().contains("warning: add-on aws-ebs-csi-driver stays at v1.30.0")
         );
+    }
+
+    #[tokio::test]
+    async fn an_incompatible_addon_that_stays_is_a_warning() {
+        for (addons, offered, warns) in
+            [("basic", "v1.55.0", true), ("basic", "v1.30.0", false), ("all", "v1.55.0", false)]
+        {
+            let fixture = cluster(&[(offered, true)]);
+            let cx = fixture.step(&[
+                ("cluster", Value::Text("prod".into())),
+                ("to", Value::Minor("v1.34".parse().unwrap())),
+                ("leave", Value::List(Vec::new())),
+                ("addons", Value::Word(addons.into())),
+            ]);
+            let mut findings = Findings::default();
+            check(&cx, &[EBS.to_string()], &json!({}), &mut findings).await.unwrap();
+            let note = findings.conclude(String::new(), "").unwrap().to_string();
+            assert_eq!(note.contains("does not support v1.34"), warns, "{note}");
+        }
     }
 
     #[tokio::test]

@@ -243,3 +243,15 @@ fn k3s_gets_no_minor_version_without_a_drain() {
     let line = "run std/k3s --sim 1+0@v1.33.13+k3s1 --yes --set target=v1.34.2+k3s1 --set in_place=true";
     Kup::new().run(line).exits(4).says("needs a drain before it gets another minor version");
 }
+
+#[test]
+fn a_saved_eks_playbook_upgrades_only_the_basic_addons() {
+    let text = std::fs::read_to_string(crate::support::repository().join("playbooks/eks.kup")).unwrap();
+    let kup = Kup::new().with("saved.kup", text.replace(" addons=all", ""));
+    for (playbook, upgrades_all) in [("std/eks", true), ("saved.kup", false)] {
+        let line =
+            format!("plan {playbook} --sim 0+1@v1.33.4-eks --set cluster=sim --set target=v1.34 --json");
+        let plan = kup.run(&line).exits(0).stdout;
+        assert_eq!(plan.contains("eks-upgrade-other-addons"), upgrades_all, "{playbook}");
+    }
+}
