@@ -211,7 +211,10 @@ impl<'r> LaterRuns<'r> {
 
     /// Fails if a later run has overtaken this one.
     pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
-        if let Some(later) = self.finished_by() {
+        // The journal still describes a worker that no later run has changed.
+        let can_undo_node = matches!(direction, Direction::Back(Some(node)) if !is_control_plane(self.saved, node))
+            && self.overtaken_by(direction).is_none();
+        if let Some(later) = self.finished_by().filter(|_| !can_undo_node) {
             let message = format!(
                 "run {} is closed, because a later run has finished its work: {}",
                 self.saved.id(),

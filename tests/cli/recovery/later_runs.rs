@@ -1,6 +1,7 @@
 //! An old run knows the runs that have changed its cluster since. If one has changed its versions, it changes nothing more.
 
 use crate::cli::access::cluster_name::real_cluster;
+use crate::cli::run_id;
 use crate::cli::simulator::drill::id;
 use crate::support::{Kup, Ran};
 
@@ -175,4 +176,16 @@ async fn the_cluster_names_a_later_run_of_another_machine() {
     // The refusal has released the lock, and the note goes with the changes of its run.
     kup.run("rollback --yes --state-dir elsewhere").exits(0);
     kup.run(&format!("approve {run}")).exits(0);
+}
+
+#[test]
+fn a_closed_run_rolls_back_a_worker_that_no_later_run_has_changed() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --yes --sim 1+2@v1.36.8 --fault F23@w2").exits(3);
+    let run = run_id(&kup);
+    kup.run(&format!("runs repair w2 {run}")).exits(0);
+    kup.run(&format!("run std/workers-only --set target=v1.37.3 --yes --sim run:{run}")).exits(0);
+
+    kup.run(&format!("resume {run} --yes")).exits(4).says("is closed");
+    kup.run(&format!("rollback {run} --node w1 --yes")).exits(0);
 }
