@@ -7,6 +7,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::ObjectMeta;
 
+use super::listing;
 use crate::api::{images_of, without_tag};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
@@ -75,15 +76,19 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let mut found = BTreeSet::new();
     let mut findings = Findings::default();
-    api::each("list the DaemonSets", &kube, |set: DaemonSet| {
-        found.extend(addons_of(&set.metadata, &set.spec.template));
-        reboots(&set).into_iter().for_each(|finding| findings.warn(finding));
-    })
-    .await?;
-    api::each("list the Deployments", &kube, |deployment: Deployment| {
-        found.extend(addons_of(&deployment.metadata, &deployment.spec.template));
-    })
-    .await?;
+    let unseen_sets =
+        listing::each::<DaemonSet, _>("list the DaemonSets", &kube, refuse, |set: DaemonSet| {
+            found.extend(addons_of(&set.metadata, &set.spec.template));
+            reboots(&set).into_iter().for_each(|finding| findings.warn(finding));
+        })
+        .await?;
+    let unseen_deployments =
+        listing::each::<Deployment, _>("list the Deployments", &kube, refuse, |deployment: Deployment| {
+            found.extend(addons_of(&deployment.metadata, &deployment.spec.template));
+        })
+        .await?;
+    findings.warnings.extend(unseen_sets.into_iter().chain(unseen_deployments));
+
     let to_rke2 = args::version(cx, "to").is_ok_and(|to| to.vendor.starts_with(RKE2.mark));
     let mut known = Vec::new();
     for Found { addon, release, is_of_rancher } in found {
@@ -105,6 +110,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     findings.notes.extend(TABLE.dated.note("add-ons", to));
     let summary = match known.is_empty() {
+        true if !findings.warnings.is_empty() => "found none of the add-ons that kup knows".to_string(),
         true => "the cluster has none of the add-ons that kup knows".to_string(),
         false => format!("add-ons: {}", known.join(", ")),
     };

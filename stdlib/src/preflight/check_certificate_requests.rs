@@ -3,6 +3,7 @@
 use jiff::SignedDuration;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 
+use super::listing;
 use crate::finding::CERTIFICATE_REQUEST;
 use crate::verb::*;
 
@@ -13,8 +14,9 @@ const APPROVAL_TIME: SignedDuration = SignedDuration::from_secs(60);
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let now = timestamp(cx.ports.clock.wall());
+    let refuse = !args::is(cx, "pending", "warn");
     let mut waiting = Vec::new();
-    api::each("list the certificate requests", &kube, |request: CertificateSigningRequest| {
+    let note = |request: CertificateSigningRequest| {
         let created = request.metadata.creation_timestamp.as_ref().map(|time| time.0);
         if is_pending(&request) && created.is_none_or(|created| created + APPROVAL_TIME < now) {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
@@ -23,15 +25,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             let text = format!("certificate request {name} of {who} ({signer}) waits for approval");
             waiting.push(CERTIFICATE_REQUEST.at(name, text));
         }
-    })
-    .await?;
+    };
+    let what = "list the certificate requests";
+    if let Some(unseen) = listing::each::<CertificateSigningRequest, _>(what, &kube, refuse, note).await? {
+        return Ok(Note::from("not checked").with_findings(vec![unseen]));
+    }
     if waiting.is_empty() {
         return Ok("no certificate request waits for approval".into());
     }
 
     let hint =
         "look at them, then `kubectl certificate approve NAME`, or repair the controller that approves them";
-    if args::is(cx, "pending", "warn") {
+    if !refuse {
         let findings = Findings { warnings: waiting, ..Findings::default() };
         return findings.conclude("some certificate requests wait for approval".to_string(), hint);
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
 
+use super::listing;
 use crate::components::component::server_address;
 use crate::components::installers::is_kubeadm;
 use crate::components::settings;
@@ -44,7 +45,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for api in removed_apis::TABLE.api.iter().filter(going) {
         written(&kube, api, refuse, &mut findings).await?;
     }
-    stored(&kube, &mut findings).await?;
+    stored(&kube, refuse, &mut findings).await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
     let seen_by = count(servers, "apiserver");
     let summary = format!("{seen_by} saw no client that uses an API that {to} has removed");
@@ -231,9 +232,8 @@ struct Definition {
 
 /// Reports CRDs that dropped a version in which objects are still stored. The objects must be stored in another version first.
 /// <https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definition-versioning/#upgrade-existing-objects-to-a-new-stored-version>
-async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<()> {
-    let definitions = Api::<CustomResourceDefinition>::all(kube.clone());
-    api::pages("list the CRDs", &definitions, ListParams::default(), |crd: Definition| {
+async fn stored(kube: &kube::Client, refuse: bool, findings: &mut Findings) -> Result<()> {
+    let report = |crd: Definition| {
         let stored = crd.status["storedVersions"].as_array().into_iter().flatten().filter_map(Json::as_str);
         let known = || crd.spec["versions"].as_array().into_iter().flatten();
         for version in stored.filter(|stored| known().all(|version| version["name"] != *stored)) {
@@ -241,8 +241,10 @@ async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<()> {
             let text = format!("objects of CRD {name} are stored as {version}, which it no longer has");
             findings.refuse(STORED_VERSION.at(&name, text).with_hint(STORE_AGAIN));
         }
-    })
-    .await
+    };
+    let unseen = listing::each::<CustomResourceDefinition, _>("list the CRDs", kube, refuse, report).await?;
+    findings.warnings.extend(unseen);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
+use super::listing;
 use crate::checks::MOST_NAMED;
 use crate::finding::SINGLE_POINT;
 use crate::verb::*;
@@ -28,14 +29,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             alone.push(format!("{kind} {}", api::full_name(metadata)));
         }
     };
-    api::each("list the Deployments", &kube, |deployment: Deployment| {
-        note("Deployment", &deployment.metadata, deployment.spec.replicas);
-    })
-    .await?;
-    api::each("list the StatefulSets", &kube, |set: StatefulSet| {
-        note("StatefulSet", &set.metadata, set.spec.replicas);
-    })
-    .await?;
+    let unseen_deployments =
+        listing::each::<Deployment, _>("list the Deployments", &kube, refuse, |deployment: Deployment| {
+            note("Deployment", &deployment.metadata, deployment.spec.replicas);
+        })
+        .await?;
+    let unseen_sets =
+        listing::each::<StatefulSet, _>("list the StatefulSets", &kube, refuse, |set: StatefulSet| {
+            note("StatefulSet", &set.metadata, set.spec.replicas);
+        })
+        .await?;
     let is_dns = |name: &String| name.starts_with("Deployment kube-system/") && name.contains("coredns");
     let (dns, alone): (Vec<String>, _) = alone.into_iter().partition(is_dns);
     if let Some(dns) = dns.first() {
@@ -47,6 +50,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             format!("with one replica, not available while it moves: {}", first_of(&alone, MOST_NAMED));
         report("workloads", text);
     }
+    findings.warnings.extend(unseen_deployments.into_iter().chain(unseen_sets));
     findings.conclude("looked for single points of failure".to_string(), "give these a second replica")
 }
 

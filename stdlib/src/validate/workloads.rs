@@ -16,12 +16,13 @@ use engine::plan;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::api::ObjectMeta;
+use kube::api::{Api, ListParams, ObjectMeta};
 use serde::Serialize;
 
 use crate::applications::baseline::{Reported, Verdict};
 use crate::applications::{Watch, annotations, title};
 use crate::checks::MOST_NAMED;
+use crate::components::installers::is_kubeadm;
 use crate::etcd::snapshot::unprivileged;
 use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
@@ -173,7 +174,8 @@ impl Action for SaveWorkloads {
 
 /// Counts the pods of all workloads, and writes the numbers to the journal. Only the journal moves with a run to another machine.
 async fn note(cx: &Context) -> Result<Saved> {
-    let workloads = list(&api::client(&cx.ports)?).await?;
+    let optional = if has_folder(cx, "into") { Vec::new() } else { optional_kinds(cx, &BTreeMap::new()) };
+    let workloads = list(&api::client(&cx.ports)?, &optional).await?;
     let at = timestamp(cx.ports.clock.wall()).to_string();
     let saved = Saved { cluster: cx.inventory.cluster.clone(), run: cx.run_id.to_string(), at, workloads };
     if let Some(watch) = Watch::of(cx) {
@@ -202,7 +204,8 @@ impl Action for WaitWorkloads {
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let noted = baseline_of_run(cx).await?;
         let kube = api::client(&cx.ports)?;
-        let now = match list(&kube).await {
+        let optional = noted.as_ref().map_or_else(Vec::new, |noted| optional_kinds(cx, &noted.workloads));
+        let now = match list(&kube, &optional).await {
             Ok(now) => now,
             // If the API does not answer for a moment, this is not a failure.
             Err(failure) if failure.class == Class::Transient => {
@@ -289,7 +292,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
         None | Some(Value::None) => None,
         Some(_) => Some(read(cx, &args::path(cx, "before")?).await?.baseline(String::new())),
     };
-    let now = list(&api::client(&cx.ports)?).await?;
+    let now = list(&api::client(&cx.ports)?, &[]).await?;
     let Some(before) = before else {
         let unready: Vec<String> =
             now.iter().filter(|row| row.ready < row.wanted).map(Workload::text).collect();
@@ -367,11 +370,35 @@ async fn find(cx: &Context, path: &Path) -> Result<Option<Saved>> {
     Ok(Some(saved))
 }
 
-async fn list(kube: &kube::Client) -> Result<Vec<Workload>> {
+/// Returns the kinds that a run can do without: older RBAC roles for managed clusters and k3s cannot list them. A kind that is
+/// in the baseline is never optional.
+fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static str> {
+    if is_kubeadm(&cx.inventory) {
+        return Vec::new();
+    }
+    let mut kinds = vec!["Deployment", "StatefulSet"];
+    kinds.retain(|kind| !noted.keys().any(|name| name.split('/').nth(1) == Some(*kind)));
+    kinds
+}
+
+async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Vec<K>> {
+    let what = format!("list the {kind}s");
+    let tolerated: &[u16] = if optional.contains(&kind) { &[403] } else { &[] };
+    let objects = Api::<K>::all(kube.clone());
+    let mut all = Vec::new();
+    if !api::pages_unless(tolerated, &what, &objects, ListParams::default(), |one: K| all.push(one)).await? {
+        warn_in_step(format!(
+            "kup may not {what}, so it does not wait for them; apply the output of `kup rbac` again"
+        ));
+    }
+    Ok(all)
+}
+
+async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Vec<Workload>> {
     let (deployments, daemons, sets) = futures::try_join!(
-        api::all::<Deployment>("list the Deployments", kube),
-        api::all::<DaemonSet>("list the DaemonSets", kube),
-        api::all::<StatefulSet>("list the StatefulSets", kube),
+        list_kind::<Deployment>(kube, "Deployment", optional),
+        list_kind::<DaemonSet>(kube, "DaemonSet", optional),
+        list_kind::<StatefulSet>(kube, "StatefulSet", optional),
     )?;
     let deployments = deployments.iter().map(|d| {
         let ready = d.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or_default();

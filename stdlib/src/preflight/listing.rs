@@ -1,0 +1,23 @@
+//! Lists objects for a check whose permissions an older RBAC role can lack.
+
+use kube::Api;
+use kube::api::ListParams;
+
+use crate::verb::*;
+
+/// Calls `each` for all objects of the kind `K`. A check that is not strict continues without the permission, and gets a warning.
+pub(super) async fn each<K: api::Kind, T: api::Listed>(
+    what: &str,
+    kube: &kube::Client,
+    is_strict: bool,
+    each: impl FnMut(T),
+) -> Result<Option<Finding>> {
+    let tolerated: &[u16] = if is_strict { &[] } else { &[403] };
+    let objects = Api::<K>::all(kube.clone());
+    if api::pages_unless(tolerated, what, &objects, ListParams::default(), each).await? {
+        return Ok(None);
+    }
+
+    let text = format!("kup may not {what}, so this check is incomplete");
+    Ok(Some(nameless(text).with_hint("apply the output of `kup rbac` again")))
+}
