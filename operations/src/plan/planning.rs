@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Expr, ExprKind, Kind, Program};
+use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
-use engine::params::{self, GivenValue, ParamError};
+use engine::params::{self, GivenValue, Origin, ParamError};
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work};
 use engine::problem::{Accepted, Failure};
 use engine::sent::Sent;
@@ -171,6 +172,32 @@ pub enum Refusal {
     Sudo(Vec<NodeWithoutRoot>),
 }
 
+/// Expands a playbook for a cluster. Fails if a line of an extension has no effect.
+fn expand(
+    program: &Program,
+    given: &IndexMap<String, GivenValue>,
+    inventory: &Inventory,
+) -> Result<Plan, Refusal> {
+    let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
+    let origins = params::origins(program, given);
+    let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
+    if unmatched.is_empty() {
+        plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();
+        return Ok(plan);
+    }
+
+    // By default, a single k3s node is patched in place. It keeps its drain if an extension needs it.
+    let is_in_place = plan.steps.iter().any(|step| step.args.get("in_place") == Some(&Value::Bool(true)));
+    if is_in_place && origins.get("in_place") == Some(&Origin::Default) {
+        let origin = Origin::Playbook("an extension needs the drain".to_string());
+        let mut given = given.clone();
+        given.insert("in_place".to_string(), GivenValue { origin, ..GivenValue::set("false") });
+        return expand(program, &given, inventory);
+    }
+    Err(Refusal::Playbook(unmatched))
+}
+
 /// Makes a plan. The ports need write access only for the run.
 pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
@@ -186,12 +213,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let accepted = accept::in_cluster(accepted, &inventory)
         .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
 
-    let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
-    let mut plan = plan::build(program, &inventory, &values).map_err(Refusal::Playbook)?;
-    let unmatched = plan::unmatched_attachments(program, &inventory, &values, &plan);
-    if !unmatched.is_empty() {
-        return Err(Refusal::Playbook(unmatched));
-    }
+    let mut plan = expand(program, given, &inventory)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
     let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
@@ -203,8 +225,6 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         .map_err(Refusal::Inventory)?;
 
     // Add what a later process needs to continue the run.
-    let origins = params::origins(program, given).into_iter();
-    plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
     plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
     applications::complete(&mut plan, program, &playbook_dir)

@@ -255,3 +255,11 @@ fn a_saved_eks_playbook_upgrades_only_the_basic_addons() {
         assert_eq!(plan.contains("eks-upgrade-other-addons"), upgrades_all, "{playbook}");
     }
 }
+
+#[test]
+fn a_single_k3s_node_keeps_its_drain_for_an_extension() {
+    let kup = Kup::new().with("slow.kup", "at drain { timeout 1h }\n");
+    let line = "plan std/k3s --sim 1+0@v1.34.1+k3s1 --set target=v1.34.2+k3s1 --with slow.kup";
+    kup.run(line).exits(0).prints("in_place=false");
+    kup.run(&format!("{line} --set in_place=true")).exits(4).says("K0901");
+}
