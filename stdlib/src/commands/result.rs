@@ -52,7 +52,8 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     }
     if masked.len() > LARGEST {
         let text = format!("its output has {} bytes, but a result can have only {LARGEST}", masked.len());
-        return Err(Failure::last(text).with_hint("let the command write to a file, or print less"));
+        let hint = "let the command write to a file, or add `| tail -n 3` if you need only the last lines";
+        return Err(Failure::last(text).with_hint(hint));
     }
     if masked.contains(['\0', char::REPLACEMENT_CHARACTER]) {
         let text = "its output is not a text in UTF-8, so it cannot be a result";
