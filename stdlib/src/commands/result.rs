@@ -66,7 +66,7 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     if lines.len() <= 1 {
         let columns: Vec<String> = lines.concat().split('\t').map(failure::printable).collect();
         // A colour inside a secret has hidden it from the first masking.
-        return Ok(cx.secrets.mask(columns.join("\t")));
+        return Ok(shown(cx, Output { stdout: columns.join("\t"), ..Output::default() }).stdout);
     }
     if masked != printed {
         let text = "its output contains a secret of this run, and kup stores no secret in a result";
