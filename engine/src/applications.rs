@@ -37,9 +37,12 @@ pub struct Settings {
     /// Whether the next node is prepared while applications recover. A run of kup 0.4.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub prepares_ahead: bool,
-    /// Whether the next node may begin while applications recover. A run of kup 0.5.0 keeps the order of its steps.
+    /// Whether `turn_off` lets the next node begin while applications recover. [`Plan::allows_overlap`] has all conditions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub overlaps: bool,
+    /// Whether all workers follow the `batch` of `std/schedule`. A plan of kup 0.6.0 does not say, so its batches are strict.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_batch_setting: bool,
     /// Whether the run compares the cluster with its baseline. The plan of an older version has not announced this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checkpoints: bool,
@@ -107,6 +110,7 @@ impl Settings {
             api_harm: duration("api_harm"),
             prepares_ahead: true,
             overlaps: true,
+            uses_batch_setting: false,
             checkpoints: true,
             of_nodes: BTreeMap::new(),
         }

@@ -33,10 +33,11 @@ fn random_cluster(seed: u64) -> (String, String) {
             shape += &format!("[[budget]]\nname = \"app{number}\"\nmax_unavailable = {most}\n");
         }
     }
-    let batch = random.choice([1, 1, 2, 3]).unwrap();
+    // Workers overlap only with the default batch.
+    let batch = random.choice(["", "--set batch=1 ", "--set batch=2 ", "--set batch=3 "]).unwrap();
     let other =
         random.choice(["canary=1", "canary=1", "canary=1", "canary=0", "soak=5m", "surge=true"]).unwrap();
-    (shape, format!("--set batch={batch} --set {other}"))
+    (shape, format!("{batch}--set {other}"))
 }
 
 /// The results for the figures in `benches/README.md`.

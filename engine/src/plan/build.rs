@@ -82,10 +82,17 @@ fn expand_all(
     let partial_sets = draft.effects.partial_sets(program);
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);
+    let uses_batch_setting = !draft.has_own_batch;
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
     let settings = Settings::new(|name| setting(name).map(|id| &values[*id as usize]));
-    plan.applications = Some(Settings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
+    plan.applications = Some(Settings {
+        of_nodes,
+        uses_batch_setting,
+        overlaps: !plan.turns_off("overlap"),
+        checkpoints: !plan.turns_off("checkpoints"),
+        ..settings
+    });
     Ok((plan, partial_sets))
 }
 
@@ -166,6 +173,8 @@ pub(super) struct Draft<'p> {
     pub(super) untested: Untested,
     /// The settings for applications that attachments give to nodes.
     pub(super) node_settings: BTreeMap<String, NodeSettings>,
+    /// Whether a loop, a call or an attachment chooses the batch of workers.
+    pub(super) has_own_batch: bool,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -279,6 +288,7 @@ impl<'p> Draft<'p> {
             effects: Effects::new(program),
             untested: Untested::default(),
             node_settings: BTreeMap::new(),
+            has_own_batch: false,
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),

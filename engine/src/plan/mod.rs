@@ -24,6 +24,7 @@ mod new_settings;
 mod node_settings;
 mod node_tests;
 mod old_plans;
+mod overlap;
 mod own_refusal;
 mod pairs;
 mod policies;

@@ -134,7 +134,9 @@ impl Edits {
         if let (Some(settings), Some(known)) = (&new.applications, &target.applications)
             && new.applications != old.applications
         {
-            applications = Some(Settings { gates: known.gates.clone(), ..settings.clone() });
+            let uses_batch_setting = known.uses_batch_setting && settings.uses_batch_setting;
+            applications =
+                Some(Settings { gates: known.gates.clone(), uses_batch_setting, ..settings.clone() });
         }
         Ok(Edits { params, steps: shared.into_values().collect(), applications })
     }
@@ -249,6 +251,10 @@ fn changed_fields(
 
 /// Names an argument of a step if it must keep its value, because kup has judged the plan with it.
 fn fixed_part(step: &Step, name: &str, new: &Value, only_own_settings: bool) -> Option<&'static str> {
+    // A check only predicts with the batch, and both plans have the same pace.
+    if matches!(new, Value::Batch(_)) && !step.can_change() {
+        return None;
+    }
     if let Some(what) = fixed_value(new).or_else(|| fixed_value(step.args.get(name)?)) {
         return Some(what);
     }

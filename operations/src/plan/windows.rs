@@ -7,6 +7,7 @@ use std::time::Duration;
 use dsl::program::Program;
 use dsl::value::{Batch, BatchSize, Value};
 use dsl::window::Window;
+use engine::params::Origin;
 use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;
 use stdlib::drain_forecast::Pace;
@@ -184,8 +185,10 @@ impl Planned {
             let other = plan::build(program, &session.inventory, &values).ok();
             // The batch changes only the blocks. The steps of the first plan know whether they have work.
             other.filter(|other| other.steps.len() == plan.steps.len()).is_some_and(|other| {
-                self.closes_early(&Arc::new(Plan { scopes: other.scopes, ..Plan::clone(plan) }), now)
-                    .is_none()
+                let mut other = Plan { scopes: other.scopes, ..Plan::clone(plan) };
+                // With `--set batch`, workers do not overlap.
+                other.origins.insert("batch".to_string(), Origin::Set.to_string());
+                self.closes_early(&Arc::new(other), now).is_none()
             })
         };
         let batches: Vec<Value> =

@@ -357,7 +357,7 @@ impl PlanView<'_> {
     }
 
     fn verification(&self, page: &mut Page) {
-        let verifications = safeguards::verifications(&self.planned.plan);
+        let verifications = safeguards::verifications(&self.planned.plan, self.has_overlap());
         page.heading("Verification");
         page.list(&verifications.iter().map(|text| prose(text)).collect::<Vec<String>>());
 

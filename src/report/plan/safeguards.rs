@@ -68,7 +68,7 @@ fn after_a_failure(plan: &Plan) -> String {
 }
 
 /// Returns a sentence for each thing that the run verifies.
-pub(super) fn verifications(plan: &Plan) -> Vec<String> {
+pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
     let mut all = Vec::new();
     if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
         let text = if test.is_turned_off() {
@@ -85,6 +85,10 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
             .any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
         if waits_for_recovery && !settings.only_warns {
             let text = "After each node, kup waits until its applications have as many ready pods as before.";
+            all.push(text.to_string());
+        }
+        if has_overlap {
+            let text = "The next worker may begin during this wait, if only pods of stateless Deployments are missing. `turn_off=overlap` disables this.";
             all.push(text.to_string());
         }
         if !settings.urls.is_empty() {

@@ -2,6 +2,7 @@
 //! that breaks pods. So the next node begins only if the missing pods just need time, on nodes that have shown that they run pods.
 
 use super::pods::{PresentPod, Role, WorkloadId, is_steady};
+use super::rules::Recovering;
 use super::{State, Watch};
 use crate::verb::*;
 
@@ -17,15 +18,8 @@ pub(super) enum Overlap {
 }
 
 impl State {
-    /// Returns whether each missing pod of some workloads exists, and is on a node that has a steady pod of an application.
+    /// Returns whether the next node may begin without the missing pods of some workloads.
     fn only_need_time(&mut self, workloads: &[WorkloadId], now: Duration) -> bool {
-        for index in workloads {
-            let workload = &self.pods.workloads[*index];
-            if workload.without_node > 0 || workload.living < self.need(*index) {
-                return false;
-            }
-        }
-
         // A drain takes all such pods, so a steady one has started after the change of its node.
         let pods = &self.pods;
         let is_proof = |pod: &PresentPod| {
@@ -33,11 +27,19 @@ impl State {
             workload.role == Role::Moves && is_steady(pod.ready_since, workload.settle(), now)
         };
         self.untried.retain(|node| !pods.present_on(node).iter().any(is_proof));
-        !self
-            .untried
-            .iter()
-            .flat_map(|node| pods.present_on(node))
-            .any(|pod| workloads.contains(&pod.workload))
+
+        workloads.iter().all(|index| {
+            let workload = &pods.workloads[*index];
+            let Some((controller, _)) = &workload.controller else { return false };
+            let mut unproven = self.untried.iter().flat_map(|node| pods.present_on(node));
+            let recovering = Recovering {
+                name: pods.name(*index),
+                controller,
+                is_scheduled: workload.without_node == 0 && workload.living >= self.need(*index),
+                is_on_proven_nodes: !unproven.any(|pod| pod.workload == *index),
+            };
+            recovering.lets_next_begin()
+        })
     }
 
     /// Notes in the workloads of a node whether it has let the next one begin, and still waits for them.
@@ -64,7 +66,7 @@ impl Watch {
         let is_worker = self.session.inventory.nodes.get(node).is_some_and(Node::is_worker);
         let Some(note) = self.state().notes.nodes.get(node).cloned() else { return false };
         // An operator can still copy data while all its pods are Ready.
-        if !self.settings.overlaps
+        if !self.plan.allows_overlap()
             || !is_worker
             || !note.is_back
             || !note.objects.is_empty()

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use super::controller::{Controller, parts};
+
 /// How long the last pod stays although its replacement finds no node. The scheduler may only need another try.
 const NO_NODE: Duration = Duration::from_secs(30);
 
@@ -80,6 +82,27 @@ impl InjectorOutage {
     /// Returns whether the pods that it covers stay. They leave if the wait could never end.
     pub(crate) fn holds_clients(self) -> bool {
         !self.is_homeless || (self.expects_node && !self.is_drain_awaited)
+    }
+}
+
+/// A workload that still lacks pods after its node is back in service.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recovering<'w> {
+    /// `NAMESPACE/KIND/NAME`
+    pub(crate) name: &'w str,
+    pub(crate) controller: &'w Controller,
+    /// Whether its missing pods exist, and have a node.
+    pub(crate) is_scheduled: bool,
+    /// Whether these nodes have shown that they run pods.
+    pub(crate) is_on_proven_nodes: bool,
+}
+
+impl Recovering<'_> {
+    /// Returns whether the next node may begin without these pods. kup cannot know which workloads form one database, so it
+    /// waits for all that can have state.
+    pub(crate) fn lets_next_begin(self) -> bool {
+        let (_, kind, _) = parts(self.name);
+        kind == "Deployment" && self.controller.is_plain && self.is_scheduled && self.is_on_proven_nodes
     }
 }
 
@@ -190,6 +213,8 @@ impl Counts {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     /// Returns a Deployment that has `ready` of its `size` pods.
@@ -211,6 +236,27 @@ mod tests {
         assert_eq!(last(homeless), Decision::Wait(Some(NO_NODE)));
         assert_eq!(last(Missing { quiet: NO_NODE, ..homeless }), Decision::NoNode);
         assert_eq!(last(Missing { quiet: NO_NODE, is_drained: false, ..homeless }), Decision::Wait(None));
+    }
+
+    #[test]
+    fn only_a_plain_deployment_lets_the_next_node_begin() {
+        let allows = |name: &str, controller: Controller| {
+            Recovering { name, controller: &controller, is_scheduled: true, is_on_proven_nodes: true }
+                .lets_next_begin()
+        };
+        let with_volume = |kind: &str| {
+            let volumes = json!([{ "name": "tmp", "emptyDir": {} }, { "name": "data", kind: {} }]);
+            Controller::new(&json!({ "spec": { "template": { "spec": { "volumes": volumes } } } }))
+        };
+        let owned = json!({ "metadata": { "ownerReferences": [{ "kind": "CephCluster" }] } });
+
+        assert!(allows("shop/Deployment/web", with_volume("configMap")));
+        assert!(!allows("shop/StatefulSet/db", with_volume("configMap")));
+        assert!(!allows("shop/Deployment/mon-a", Controller::new(&owned)));
+        assert!(!allows("shop/Deployment/unreadable", Controller::default()));
+        for kind in ["persistentVolumeClaim", "hostPath", "nfs"] {
+            assert!(!allows("shop/Deployment/db", with_volume(kind)), "{kind}");
+        }
     }
 
     #[test]

@@ -60,6 +60,8 @@ pub struct Cluster {
     owners: HashMap<String, AppId>,
     /// Whether the run waits for applications.
     pub(super) waits: bool,
+    /// See [`Plan::allows_overlap`].
+    pub(super) allows_overlap: bool,
     read_at: Duration,
     daemon_sets: BTreeSet<String>,
     volumes: Volumes,

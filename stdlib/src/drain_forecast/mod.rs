@@ -340,6 +340,7 @@ pub async fn of_plan(
     let of_annotations = warnings::of_annotations(&controllers);
     cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
     cluster.expect_waits_only(waits_at);
+    cluster.allows_overlap = plan.allows_overlap();
     let given_up = cluster.give_up_last_pods(plan);
 
     // Without the right to read them, a run marks no node either.

@@ -22,6 +22,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 11m
           workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 42m
+          a worker may begin while stateless pods start (disable: `turn_off=overlap`)
 
         verdict: ready with warnings
           - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x

@@ -40,7 +40,7 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
     let screen = one_screen(&terminal);
-    assert!(terminal.rows().len() <= 16, "{screen}");
+    assert!(terminal.rows().len() <= 17, "{screen}");
     for piece in [
         "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
         "  backup         etcd snapshot into ./snapshots\n",

@@ -7,7 +7,7 @@ use crate::support::Kup;
 const UP: &str = "run std/kubeadm-minor --set target=v1.37.3 --set batch=1 --sim c.toml --yes --json";
 
 fn cluster(startup: &str) -> Kup {
-    // Each pod returns to a node that has not shown yet that it runs pods, so no lane lends its place.
+    // The pods have local volumes, so no lane lends its place.
     let pods = r#"kind = "StatefulSet", replicas = 4, local_volumes = ["w1", "w2", "w3", "w4"]"#;
     let web = format!("{{ name = \"web\", {pods}, startup = \"{startup}\" }}");
     let shape = format!(

@@ -40,7 +40,7 @@ def overlap(trial: Any) -> None:
     """an upgrade in which the third worker begins while a slow pod of the second one starts"""
     cluster = trial.cluster
     install(cluster)
-    trial.upgrade("std/kubeadm-minor", batch="1")
+    trial.upgrade("std/kubeadm-minor")
 
     def place(kind: str, action: str, node: str) -> int:
         keys = [(event.get("type"), event.get("action"), event.get("node")) for event in trial.events]

@@ -16,8 +16,8 @@ pub(in crate::scheduler) fn last_waits(
     approvals: &BTreeMap<Gate, String>,
 ) -> HashMap<ScopeId, StepId> {
     let mut all = HashMap::new();
-    let is_allowed = plan.applications.as_ref().is_some_and(|settings| settings.overlaps);
-    if !is_allowed || !plan.hooks.is_empty() {
+    let is_possible = plan.applications.as_ref().is_some_and(|settings| settings.uses_batch_setting);
+    if !is_possible || !plan.hooks.is_empty() {
         return all;
     }
 
@@ -43,6 +43,23 @@ pub(in crate::scheduler) fn last_waits(
     all
 }
 
+impl Plan {
+    /// Returns whether a lane of an `each` can lend its place to a later one.
+    pub fn can_overlap(&self, each: ScopeId) -> bool {
+        let Some(lanes) = self.lanes(each) else { return false };
+        let waits = self.applications.as_ref().is_some_and(|settings| !settings.only_warns);
+        if !waits
+            || !self.allows_overlap()
+            || lanes.lanes.len() <= lanes.canary.max(1) + lanes.largest_batch()
+        {
+            return false;
+        }
+
+        let last_waits = last_waits(self, &self.needed_approvals());
+        lanes.lanes.iter().any(|lane| last_waits.contains_key(lane))
+    }
+}
+
 impl Scheduler {
     /// Lets the next lane begin, now that a step has said that it may.
     pub(super) fn lend_place(&mut self, step: StepId) {
@@ -62,6 +79,7 @@ impl Scheduler {
         matches!(last.state, StepState::Running { .. })
             && last.reason.lets_next_begin
             && self.state.scope(each).lanes_counted >= lanes.canary.max(1)
+            && self.plan.allows_overlap()
     }
 
     /// Returns how many of some open lanes lend their place to the lane that opens next.

@@ -92,7 +92,11 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
 
 /// Turns the last step of some lanes into a wait for applications, during which the next lane may begin.
 fn add_overlaps(plan: &mut Plan) {
-    plan.applications = Some(crate::applications::Settings { overlaps: true, ..Default::default() });
+    plan.applications = Some(crate::applications::Settings {
+        overlaps: true,
+        uses_batch_setting: true,
+        ..Default::default()
+    });
     for (lane, steps) in plan.scope_ids().zip(plan.step_ranges()).collect::<Vec<_>>() {
         let (Some(node), Some(last)) = (plan.node_of(lane).map(str::to_string), steps.last()) else {
             continue;

@@ -1,13 +1,17 @@
-//! Lets the next node begin if the missing pods of a node only need time, as `applications/overlap.rs` does in a run.
+//! Lets the next node begin if the missing pods of a node only need time. [`Recovering`] has the rule.
 
 use super::{Change, Timeline};
 use crate::applications::SETTLE;
+use crate::applications::rules::Recovering;
 use crate::drain_forecast::ids::{AppId, NodeId, PodId};
 
 impl Timeline {
     /// Looks at a node that waits for applications. `apps` has the application of each of its pods.
     pub(super) fn lend_place(&mut self, node: NodeId, apps: &[AppId]) {
-        if self.lending.contains(&node) || self.lends_at.get(&node).is_some_and(|at| self.now < *at) {
+        if !self.cluster.allows_overlap
+            || self.lending.contains(&node)
+            || self.lends_at.get(&node).is_some_and(|at| self.now < *at)
+        {
             return;
         }
 
@@ -21,7 +25,7 @@ impl Timeline {
             return;
         };
 
-        // Look again when its node has a steady pod, or else when it gets a node.
+        // Look again when its node has a steady pod, or else when its application changes.
         let host = self.cluster.pods[pod].node.into_iter();
         let first = host.flat_map(|host| self.pods_on(host)).filter_map(|other| self.steady_at(other)).min();
         match first.filter(|at| *at > self.now) {
@@ -46,9 +50,18 @@ impl Timeline {
     fn only_needs_time(&self, id: PodId, node: NodeId) -> bool {
         let is_proof = |pod: PodId| self.cluster.pods[pod].is_healthy() && self.is_steady(pod);
         let pod = &self.cluster.pods[id];
-        is_proof(id)
-            || (self.steady_at(id).is_some() && pod.node.is_some_and(|host| self.pods_on(host).any(is_proof)))
-            || !self.is_short(pod.app, node)
+        if is_proof(id) {
+            return true;
+        }
+
+        let app = &self.cluster.apps[pod.app];
+        let recovering = Recovering {
+            name: &app.workload,
+            controller: &app.controller,
+            is_scheduled: self.steady_at(id).is_some(),
+            is_on_proven_nodes: pod.node.is_some_and(|host| self.pods_on(host).any(is_proof)),
+        };
+        recovering.lets_next_begin() || !self.is_short(pod.app, node)
     }
 
     /// Returns when a pod that is starting or settling will count.
