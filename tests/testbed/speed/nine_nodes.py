@@ -109,8 +109,7 @@ def print_parts(lines: str) -> None:
         since = event["at"]
 
     parts["the last wait"] = events[-1]["at"] - since
-    early = {event["node"] for event in events if event.get("lets_next_begin")}
-    print(", ".join(f"{name} {ms / 1000:.0f} s" for name, ms in parts.items()), f"; {len(early)} nodes only needed time", sep="")
+    print(", ".join(f"{name} {ms / 1000:.0f} s" for name, ms in parts.items()))
 
 
 def main(folder: str, address: str, token: str, seed: str, program: str, tool: str, balancer: str = "") -> None:
