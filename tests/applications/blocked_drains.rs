@@ -79,6 +79,18 @@ async fn a_drain_that_cannot_finish_leaves_the_other_pods_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_resumed_drain_that_cannot_finish_leaves_the_other_pods_alone() {
+    let workloads = [r#"name = "web", replicas = 2, startup = "60s""#, r#"name = "wiki""#];
+    let trial = Trial::new(&with_budget(shape(1, &workloads), r#"name = "web", min_available = 1"#)).await;
+    let wiki = trial.lowest("wiki");
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    // The evicted pod is now starting on the same node.
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!((trial.resume().await, wiki()), (Outcome::Paused, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pod_that_is_starting_blocks_no_drain_but_one_that_crashes_does() {
     let database = r#"name = "db", kind = "StatefulSet", replicas = 3, one_per_node = true, startup = "10m""#;
     let trial = Trial::new(&with_budget(shape(3, &[database]), r#"name = "db", max_unavailable = 1"#)).await;

@@ -133,7 +133,7 @@ impl State {
     }
 
     /// Returns the order of the pods that a drain has not evicted yet.
-    fn order(&self, uids: &[&str], now: Duration) -> Order {
+    fn order(&self, node: &str, uids: &[&str], now: Duration) -> Order {
         let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
         for uid in uids {
             if let Some(pod) = self.pods.get(uid)
@@ -149,11 +149,13 @@ impl State {
         let mut others = Vec::new();
         for (index, pods_here) in ready {
             let workload = &self.pods.workloads[index];
+            // After a failed drain, the new pod can start on the same node. That does not show that another node has room.
+            let starts_elsewhere = || {
+                self.pods.unready(index).any(|pod| !pod.is_homeless && self.pods.node_of(pod) != Some(node))
+            };
             if let Some(spare) = workload.spare
                 && !workload.needs_neighbours
-                && self
-                    .counts(index, now)
-                    .goes_first(pods_here.len() as u32, spare, || self.is_starting(index))
+                && self.counts(index, now).goes_first(pods_here.len() as u32, spare, starts_elsewhere)
             {
                 order.first.extend(pods_here.into_iter().map(str::to_string));
             } else {
@@ -185,7 +187,7 @@ impl Watch {
         if self.orders_injectors(cx, node) {
             self.read_injectors().await?;
         }
-        Ok(self.state().order(uids, self.now()))
+        Ok(self.state().order(node, uids, self.now()))
     }
 
     /// Decides about a pod on a node. `kept` are the pods that its drain can evict next. Fails if the workload that it waits
