@@ -5,6 +5,7 @@ use engine::event::Outcome;
 use engine::exceptions::Exception;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use runtime::journal::RunDir;
 
 use crate::options::RunOptions;
 use crate::options::sim::first_run;
@@ -50,6 +51,12 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
             format!("run the same playbook with `--only {}`", shell_word(&open.join(",")))
         };
         lines.push(format!("left out: {}; after the repair, {how}", open.join(", ")));
+
+        for later in later_runs(cx, saved, |_| true) {
+            for node in open.iter().filter(|node| later.summary().cordoned.contains(*node)) {
+                lines.push(format!("cordoned by run {}: {node}", later.id()));
+            }
+        }
     }
 
     // This is not a next command, because it fails while the node is not in the cluster.
@@ -101,18 +108,9 @@ fn not_included_later(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -
     }
     let Some(args) = load_run_options(&saved.folder) else { return nodes };
 
-    let runs = cx.store().ok().and_then(|store| store.begun().ok()).unwrap_or_default();
-    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
-        // Reading a journal takes much longer than this comparison.
-        let Some(folder) = cx.store().ok().and_then(|store| store.get(run)) else { continue };
-        if first_run(&folder) != first_run(&saved.folder) || !has_playbook_of(&folder, &args) {
-            continue;
-        }
-
-        let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
-        let inventory = &later.stored.inventory;
-        // The nodes of another cluster can have the same names.
-        if inventory.cluster == saved.stored.inventory.cluster && later.outcome() == Some(Outcome::Done) {
+    for later in later_runs(cx, saved, |folder| has_playbook_of(folder, &args)) {
+        if later.outcome() == Some(Outcome::Done) {
+            let inventory = &later.stored.inventory;
             let exceptions = later.exceptions();
             nodes.retain(|node| {
                 !inventory.nodes.contains_key(node)
@@ -122,4 +120,24 @@ fn not_included_later(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -
         }
     }
     nodes
+}
+
+/// Returns the runs that started later on the same cluster, newest first.
+fn later_runs(cx: &Context, saved: &RunRecord, is_wanted: impl Fn(&RunDir) -> bool) -> Vec<RunRecord> {
+    let mut found = Vec::new();
+    let runs = cx.store().ok().and_then(|store| store.begun().ok()).unwrap_or_default();
+    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
+        // Reading a journal takes much longer than this comparison.
+        let Some(folder) = cx.store().ok().and_then(|store| store.get(run)) else { continue };
+        if first_run(&folder) != first_run(&saved.folder) || !is_wanted(&folder) {
+            continue;
+        }
+
+        let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
+        // The nodes of another cluster can have the same names.
+        if later.stored.inventory.cluster == saved.stored.inventory.cluster {
+            found.push(later);
+        }
+    }
+    found
 }
