@@ -1,6 +1,7 @@
 //! Proposes the next commands for a run that has stopped. Each run stores the command that started it, so that kup can propose
 //! the same command with other values.
 
+use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::StepId;
@@ -293,7 +294,7 @@ pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
 /// Returns the command that starts the playbook again after a user has ended its run for good.
 fn new_run(saved: &RunRecord) -> Option<Proposal> {
     // A new run knows only the nodes of the cluster.
-    if !deleted_nodes(saved).is_empty() {
+    if !deleted_nodes(saved).is_empty() || has_replaced_its_nodes(saved) {
         return None;
     }
     let mut args = saved.run_options()?;
@@ -306,6 +307,14 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
         args.set_value("way_back", "0s");
     }
     Some(Proposal::new_run(args, "finish the work in a new run"))
+}
+
+/// Returns whether a run replaces nodes, and all new machines have joined. The same command would remove them again.
+fn has_replaced_its_nodes(saved: &RunRecord) -> bool {
+    let plan = saved.plan();
+    let is_join = |id: &StepId| Name::Deleted.subject_in(&plan.step(*id).follows).is_some();
+    let mut joins = plan.ids().filter(is_join).peekable();
+    joins.peek().is_some() && joins.all(|id| saved.state().step(id).state == StepState::Done)
 }
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
