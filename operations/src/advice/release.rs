@@ -27,11 +27,12 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
     if !plan.ids().any(has_changed) {
         return None;
     }
-    command(saved)
+    command(saved, &[])
 }
 
-/// Returns the command for the cluster of a run, with the values of this run.
-pub(crate) fn command(saved: &RunRecord) -> Option<Proposal> {
+/// Returns the command for the cluster of a run, with the values of this run. It leaves out no node with which a line of
+/// `leftovers` begins.
+pub(crate) fn command(saved: &RunRecord, leftovers: &[String]) -> Option<Proposal> {
     // Such a run has its own proposals: a new run after an abort, and one for the nodes that it has left out.
     if saved.plan().steps.iter().any(|step| step.kind == Kind::Release) {
         return None;
@@ -48,6 +49,7 @@ pub(crate) fn command(saved: &RunRecord) -> Option<Proposal> {
         no_cluster: old.no_cluster,
         ..RunOptions::default()
     };
+    args.without.retain(|node| !leftovers.iter().any(|line| line.starts_with(&format!("{node}: "))));
     if !saved.scheduler().unfinished_pairs().is_empty() {
         args.with.clone_from(&old.with);
         args.path.clone_from(&old.path);

@@ -177,7 +177,7 @@ impl Execution<'_> {
         if lines.is_empty() {
             return;
         }
-        let command = release::command(&self.saved).map(|command| command.line(&self.saved));
+        let command = release::command(&self.saved, lines).map(|command| command.line(&self.saved));
         self.cx.report(Notice::Leftovers { lines, command: command.as_deref(), is_over });
     }
 
