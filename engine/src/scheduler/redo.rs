@@ -3,7 +3,9 @@
 
 use dsl::program::{Effect, Kind};
 
-use super::state::{State, StepState};
+use super::state::{Phase, State, StepState};
+use crate::claim::Name;
+use crate::component::versioned;
 use crate::plan::{Plan, StepId, Undo, service};
 
 impl State {
@@ -35,7 +37,19 @@ impl State {
     /// as it did the first time. The step keeps the state that its undo needs.
     pub(super) fn note_lost_work(&mut self, plan: &Plan, lost: StepId) {
         self.add_redo(plan, lost);
-        self.set(lost, StepState::Waiting);
+        let record = self.set(lost, StepState::Waiting);
+        if plan.step(lost).kind == Kind::Restart {
+            record.round = record.attempt;
+        }
+
+        // A law may hold a kubelet until this API server is back, which waits for all attempts.
+        if Name::ApiServer.is_in(&plan.step(lost).ensures) {
+            for id in plan.ids().filter(|id| *id > lost && versioned(plan.step(*id)).next().is_some()) {
+                if self.step(id).state == (StepState::Running { phase: Phase::Probing }) {
+                    self.end_attempt(plan, id);
+                }
+            }
+        }
 
         let mut ensured = Vec::from_iter(&plan.step(lost).ensures);
         for id in plan.steps_beside(lost).filter(|id| *id > lost) {

@@ -1,7 +1,10 @@
 //! The order of the steps that run again after their node has gone back. They run one at a time, before the later steps of their
-//! lane. A lane that had ended waits until the open lanes have ended, and then runs alone.
+//! lane. A lane that had ended waits until the open lanes have ended, and then runs alone. Only an API server comes before
+//! the kubelet of an open lane, which must not be newer.
 
 use super::hold::Hold;
+use crate::claim::Name;
+use crate::component::versioned;
 use crate::plan::{ScopeId, StepId, Vertex};
 use crate::scheduler::{Scheduler, StepState};
 
@@ -51,11 +54,29 @@ impl Scheduler {
             return true;
         }
 
+        if self.awaits_server(id) {
+            return true;
+        }
         if !self.state.redo.contains(&id) {
             let is_under_way = matches!(self.state.step(id).state, StepState::BackingOff { .. });
             return !is_under_way && !self.state.is_late(id) && self.awaits_ended_lane(scope);
         }
         self.is_in_ended_lane(id) && (self.next_in_ended_lane() != Some(id) || self.has_other_work(id))
+    }
+
+    /// Returns whether the next step of a worker would bring a version, while an earlier API server must get its own again.
+    fn awaits_server(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let record = self.state.step(id);
+        let is_server = |other: StepId| Name::ApiServer.is_in(&plan.step(other).ensures);
+        let is_next = matches!(record.state, StepState::Waiting | StepState::Failed | StepState::Undone)
+            && record.skipped_by.is_none()
+            && self.state.is_free(plan.step(id).vertex);
+        is_next
+            && versioned(plan.step(id)).next().is_some()
+            && self.is_open(plan.lane_or_stage(id))
+            && self.state.redo.range(..id).any(|other| is_server(*other) && self.is_in_ended_lane(*other))
+            && !plan.steps_beside(id).any(is_server)
     }
 
     /// Returns whether a scope outside of the open lanes must wait for a lane that runs again.
@@ -73,7 +94,7 @@ impl Scheduler {
         self.state.scope(self.plan.lane_or_stage(id)).closed && self.state.step(id).skipped_by.is_none()
     }
 
-    /// Returns whether the lane of a node is open, or another change is in progress.
+    /// Returns whether the lane of a node is open and can go on, or another change is in progress.
     fn has_other_work(&self, own: StepId) -> bool {
         let plan = &self.plan;
         let is_changing = |id: StepId| {
@@ -82,8 +103,8 @@ impl Scheduler {
                 && plan.step(id).can_change()
                 && matches!(state, StepState::Running { .. } | StepState::BackingOff { .. })
         };
-        plan.scope_ids().any(|id| plan.node_of(id).is_some() && self.is_open(id))
-            || plan.ids().any(is_changing)
+        let has_open_lane = plan.scope_ids().any(|id| plan.node_of(id).is_some() && self.is_open(id));
+        (has_open_lane && !plan.ids().any(|id| self.awaits_server(id))) || plan.ids().any(is_changing)
     }
 
     fn is_open(&self, scope: ScopeId) -> bool {
