@@ -32,6 +32,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
 
     print_approvals(cli.console, &saved);
+    crate::run::downgrades::print(cli, &saved, &[])?;
     let approvals = authorized(cli.console, args, &saved)?;
 
     if saved.has_other_process() {

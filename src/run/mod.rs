@@ -2,6 +2,7 @@
 
 pub(crate) mod approval;
 mod attendance;
+pub(crate) mod downgrades;
 pub(crate) mod findings;
 pub(crate) mod next_steps;
 pub(crate) mod offers;

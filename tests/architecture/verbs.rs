@@ -13,6 +13,8 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ("operations/src/plan/way_back.rs", &["etcd ", "kubeadm upgrade"]),
     // The plan names the release that this verb has chosen.
     ("src/report/plan/node_kinds.rs", &["install runtime"]),
+    // Of all checks, only this one is certain to fail again after a downgrade.
+    ("src/run/downgrades.rs", &["check versions"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
     ("src/run/output.rs", &["etcd backup"]),
     // Without drains, the watch follows the pods only for this verb.

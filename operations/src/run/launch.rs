@@ -8,7 +8,6 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::driver;
-use runtime::failed_read::{OrLog, retried};
 use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
 use runtime::port::Ports;
@@ -34,7 +33,7 @@ use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
 use crate::run::operator::Operator;
-use crate::run::{cluster_notes, rollback_goal};
+use crate::run::{cluster_notes, downgrades, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
@@ -333,8 +332,8 @@ pub fn resume_if_reachable(
 
         // A person may have changed the nodes during the pause.
         if goes_forward {
-            let mut found = driver::look_again(saved.scheduler(), &crate::library::actions(), &session).await;
-            forget_stale_servers(&mut found, &saved, &session).await;
+            let mut found = downgrades::inputs(&saved, &session).await;
+            found.extend(driver::done_by_hand(saved.scheduler(), &crate::library::actions(), &session).await);
             let after_takeover = usize::from(lock.taken_from().is_some());
             inputs.splice(after_takeover..after_takeover, found);
         }
@@ -343,28 +342,6 @@ pub fn resume_if_reachable(
             .run(lock, inputs, notify)
             .await
     })
-}
-
-/// Leaves out the undone work of control plane nodes whose kubelet is silent. The API still shows the static pods that it has
-/// reported last, and these can be the old ones.
-async fn forget_stale_servers(found: &mut Vec<Input>, saved: &RunRecord, session: &Session) {
-    let server_of = |input: &Input| {
-        let Input::WorkUndone { step, .. } = input else { return None };
-        let node = saved.plan().step(*step).node.as_deref()?;
-        session.inventory.nodes.get(node)?.control_plane.then_some(node)
-    };
-    let Some(kube) =
-        session.ports.kube.as_ref().filter(|_| found.iter().any(|input| server_of(input).is_some()))
-    else {
-        return;
-    };
-
-    for node in retried(&session.ports, || stdlib::api::nodes(kube)).await.or_log().unwrap_or_default() {
-        let mut conditions = node.status.into_iter().flat_map(|status| status.conditions).flatten();
-        if conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown") {
-            found.retain(|input| server_of(input) != node.metadata.name.as_deref());
-        }
-    }
 }
 
 /// Fails if a later run has overtaken this one, and reports the other later runs. With the lock, no further run can change the

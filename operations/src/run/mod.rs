@@ -5,6 +5,7 @@ pub mod approval;
 pub mod archive;
 pub mod cluster_notes;
 pub mod decision;
+pub mod downgrades;
 mod execution;
 mod followers;
 pub mod key;

@@ -57,7 +57,7 @@ pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
 use self::pending_changes::Unsettled;
 pub use self::previews::previews;
-pub use self::probe::{expect_work, look_again, probe};
+pub use self::probe::{done_by_hand, expect_work, probe, probe_again};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;
 pub use self::window::Windows;

@@ -42,47 +42,37 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
     probe_steps(plan, asked, u64::MAX, actions, session).await
 }
 
-/// Looks for what people have changed during a pause, and returns the inputs that tell the run. A node that does not answer
-/// counts as unchanged: if the run needs this node, its next step fails.
-pub async fn look_again(scheduler: &Scheduler, actions: &Actions, session: &Session) -> Vec<Input> {
-    let finished = scheduler.lasting_steps();
+/// Probes some steps of a run that is about to continue.
+pub async fn probe_again(
+    plan: &Arc<Plan>,
+    steps: Vec<StepId>,
+    actions: &Actions,
+    session: &Session,
+) -> HashMap<StepId, ProbeResult> {
+    if steps.is_empty() {
+        return HashMap::new();
+    }
+    probe_steps(plan, steps, RESUME_LIMIT, actions, session).await
+}
+
+/// Looks for nodes that people have upgraded during a pause, and returns the inputs that tell the run. A node that does not
+/// answer counts as unchanged: if the run needs this node, its next step fails.
+pub async fn done_by_hand(scheduler: &Scheduler, actions: &Actions, session: &Session) -> Vec<Input> {
     let mut lanes = scheduler.lanes_to_upgrade();
-    let ask = async |steps: Vec<StepId>| {
-        if steps.is_empty() {
-            return HashMap::new();
-        }
-        probe_steps(scheduler.plan(), steps, RESUME_LIMIT, actions, session).await
-    };
+    let ask = |steps: Vec<StepId>| probe_again(scheduler.plan(), steps, actions, session);
 
     // One step shows that a lane still has work, and most lanes do.
-    let mut answers =
-        ask(finished.iter().copied().chain(lanes.iter().map(|(_, steps)| steps[0])).collect()).await;
-    let mut inputs = Vec::new();
-    for step in finished {
-        if let Some(Ok(Check::Needs { current, desired, .. })) = answers.remove(&step)
-            && is_older(&current, &desired)
-        {
-            inputs.push(Input::WorkUndone { step, now: current });
-        }
-    }
-
+    let answers = ask(lanes.iter().map(|(_, steps)| steps[0]).collect()).await;
     lanes.retain(|(_, steps)| matches!(answers.get(&steps[0]), Some(Ok(Check::Done(_)))));
     let answers = ask(lanes.iter().flat_map(|(_, steps)| steps).copied().collect()).await;
+
+    let mut inputs = Vec::new();
     for (lane, steps) in lanes {
         if steps.iter().all(|step| matches!(answers.get(step), Some(Ok(Check::Done(_))))) {
             inputs.push(Input::DoneByHand(lane));
         }
     }
     inputs
-}
-
-/// Returns whether both states end with a version, and the first one is older. A server that is only down is not undone.
-fn is_older(current: &str, desired: &str) -> bool {
-    let numbers = |state: &str| -> Option<Vec<u32>> {
-        let version = state.rsplit(' ').next()?.trim_start_matches('v').split(['-', '+']).next()?;
-        version.split('.').map(|number| number.parse().ok()).collect()
-    };
-    numbers(current).zip(numbers(desired)).is_some_and(|(current, desired)| current < desired)
 }
 
 /// Probes some steps, each for at most `limit` milliseconds.

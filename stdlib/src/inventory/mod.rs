@@ -31,6 +31,7 @@ pub(crate) mod presence;
 mod programs;
 mod roles;
 mod runtime_socket;
+pub mod versions;
 
 pub use crate::api::each as each_object;
 pub use destination::{destinations, hosts_at};

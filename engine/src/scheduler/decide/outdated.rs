@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dsl::program::Kind;
 
 use crate::claim::{Claim, Name};
-use crate::component::versioned;
+use crate::component;
 use crate::event::Event;
 use crate::plan::{ScopeId, Step, StepId, Work};
 use crate::problem::Note;
@@ -17,26 +17,24 @@ use crate::scheduler::{Scheduler, StepState};
 const MAX_SNAPSHOT_AGE: u64 = 60 * 60 * 1000;
 
 impl Scheduler {
-    /// Returns the finished steps whose probes must still find them done: those that have brought a version, unless the run has
-    /// gone on to another one. A later step may undo other work on purpose.
+    /// Returns the steps whose version must still be in place: they have brought it or found it, and the run has not gone on to
+    /// another one.
     pub fn lasting_steps(&self) -> Vec<StepId> {
         let mut lasting = Vec::new();
         let mut replaced: HashSet<&Claim> = HashSet::new();
-        let mut changed_by_user: HashSet<&str> = HashSet::new();
         for id in (0..self.plan.steps.len() as u32).rev().map(StepId) {
             let step = self.plan.step(id);
             let record = self.state.step(id);
-            let is_replaced = step.ensures.iter().chain(&step.follows).any(|claim| replaced.contains(claim))
-                || self.plan.subject(id).is_some_and(|node| changed_by_user.contains(node));
-            let is_done = record.state == StepState::Done && step.work.is_wanted() && !step.was_done();
-            if is_done && brings_version(step) && !is_replaced && self.is_still_in_run(id) {
+            let is_replaced = step.ensures.iter().chain(&step.follows).any(|claim| replaced.contains(claim));
+            let had_no_work =
+                record.state == StepState::Skipped && step.was_done() && record.skipped_by.is_none();
+            let is_done = record.state == StepState::Done || had_no_work;
+            if is_done && has_version(step) && !is_replaced && self.is_still_in_run(id) {
                 lasting.push(id);
             }
 
-            if self.has_found_work(id) && step.is_custom() {
-                changed_by_user.extend(self.plan.subject(id));
-            } else if self.has_found_work(id) {
-                replaced.extend(step.ensures.iter().filter(|claim| claim.name != Name::Changed));
+            if self.has_found_work(id) {
+                replaced.extend(step.ensures.iter().filter(|claim| names_version(claim)));
             }
         }
         lasting.reverse();
@@ -77,7 +75,8 @@ impl Scheduler {
                 continue;
             }
             open.retain(|id| !self.state.step(*id).passed && !plan.step(*id).prepares);
-            if let Some(last) = open.iter().rposition(|id| brings_version(plan.step(*id))) {
+            let installs = |step: &Step| has_version(step) && step.kind != Kind::Restart;
+            if let Some(last) = open.iter().rposition(|id| installs(plan.step(*id))) {
                 open.swap(0, last);
                 lanes.push((lane, open));
             }
@@ -112,7 +111,8 @@ impl Scheduler {
         }
     }
 
-    fn can_look_again(&self) -> bool {
+    /// Returns whether the run stands still, and goes forward when it continues.
+    pub fn can_look_again(&self) -> bool {
         let is_idle = !self.run.active && self.state.node_rollback.is_none() && !self.state.goes_back();
         is_idle && self.state.can_go_forward()
     }
@@ -160,10 +160,17 @@ impl Scheduler {
     }
 }
 
-/// Returns whether a verb of kup installs a version of Kubernetes, or its repository. A restart follows the installation.
-fn brings_version(step: &Step) -> bool {
-    let is_preparation =
-        |claim: &Claim| claim.name == Name::Repository || claim.parts().0 == "kubeadm_installed";
-    let has_version = versioned(step).next().is_some() || step.ensures.iter().any(is_preparation);
-    has_version && step.kind != Kind::Restart && !step.is_custom() && step.later.is_empty()
+/// Returns whether a claim is about the version of a single program of Kubernetes, or of its repository.
+fn names_version(claim: &Claim) -> bool {
+    component::Kind::of(claim.name).is_some()
+        || matches!(
+            claim.parts().0,
+            "applied" | "repository" | "kubeadm_installed" | "k3s_installed" | "rke2_installed"
+        )
+}
+
+/// Returns whether a verb of kup installs or starts such a version.
+fn has_version(step: &Step) -> bool {
+    let has_claim = step.ensures.iter().any(|claim| names_version(claim) || claim.parts().0 == "binaries");
+    has_claim && !step.is_custom() && step.later.is_empty()
 }

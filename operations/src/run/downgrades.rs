@@ -1,0 +1,242 @@
+//! Finds the components that a person has downgraded during a pause, and the steps that upgrade them again.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use dsl::program::Kind;
+use dsl::value::{Value, Version};
+use engine::check::Check;
+use engine::claim::{Claim, Name};
+use engine::component::CLUSTER;
+use engine::inventory::Inventory;
+use engine::plan::{Plan, Step, StepId};
+use engine::scheduler::{Input, StepState};
+use runtime::driver;
+use runtime::failed_read::{OrLog, retried};
+use runtime::session::Session;
+use stdlib::inventory::versions::{self, Running};
+
+use crate::environment::simulation::runs_on_cluster;
+use crate::environment::{Environment, secrets};
+use crate::record::run_record::RunRecord;
+use crate::run::access::RunAccess;
+use crate::{Context, Result};
+
+/// A finished step whose version is no longer in place.
+pub struct Downgrade {
+    /// The step.
+    pub step: StepId,
+    /// Its older components, such as `kubelet v1.36.8`. Empty if it only has to run again for another step.
+    pub components: BTreeSet<String>,
+}
+
+/// Looks for downgrades without the lock, so that kup can show them before its question.
+pub fn preview(cx: &Context, saved: &RunRecord) -> Result<Vec<Downgrade>> {
+    // Only another run can change a simulated cluster.
+    let is_untouched = saved.is_simulated() && runs_on_cluster(&saved.folder).len() < 2;
+    if is_untouched || lasting_steps(saved).is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let environment = Environment::of(saved)?;
+    let mut cx = RunAccess::choose(cx, saved).cx;
+    // The run asks for the password, and the API shows what runs without it.
+    cx.global.ask_sudo_password = false;
+    environment.block_on(async {
+        let session = Session {
+            run_id: saved.id().to_string(),
+            playbook_dir: saved.stored.playbook_dir.clone(),
+            ports: environment.connect_to_look(&cx, saved).await?,
+            inventory: Arc::new(saved.stored.inventory.clone()),
+            secrets: secrets(&saved.stored.playbook_dir),
+        };
+        Ok(find(saved, &session).await)
+    })
+}
+
+/// Returns the inputs that let a run repeat the undone steps.
+pub(super) async fn inputs(saved: &RunRecord, session: &Session) -> Vec<Input> {
+    let mut inputs = Vec::new();
+    for Downgrade { step, components } in find(saved, session).await {
+        inputs.push(Input::WorkUndone { step, now: Vec::from_iter(components).join(", ") });
+    }
+    inputs
+}
+
+fn lasting_steps(saved: &RunRecord) -> Vec<StepId> {
+    if saved.scheduler().can_look_again() { saved.scheduler().lasting_steps() } else { Vec::new() }
+}
+
+/// Compares the versions. What cannot be read counts as unchanged: the laws and the last checks of the run still see it.
+async fn find(saved: &RunRecord, session: &Session) -> Vec<Downgrade> {
+    let plan = saved.scheduler().plan();
+    let goals = goals(plan, &lasting_steps(saved));
+    if goals.is_empty() {
+        return Vec::new();
+    }
+
+    // The API shows what runs, and the probes show what is installed.
+    let mut running = older_in_api(plan, &goals, session).await;
+    let is_asked = |id: &StepId| installs(plan.step(*id)) || running.contains_key(id);
+    let asked = goals.iter().map(|goal| goal.step).filter(is_asked).collect();
+    let probes = driver::probe_again(plan, asked, &crate::library::actions(), session).await;
+    let is_done = |id: StepId| matches!(probes.get(&id), Some(Ok(Check::Done(_))));
+
+    let mut older: HashMap<StepId, BTreeSet<String>> = HashMap::new();
+    for goal in &goals {
+        let step = plan.step(goal.step);
+        if let Some(Ok(Check::Needs { undo_state, .. })) = probes.get(&goal.step)
+            && let Some(program) = program(step)
+        {
+            for (name, version) in versions::installed(undo_state, program) {
+                if version < goal.version {
+                    older.entry(goal.step).or_default().insert(format!("{name} {version}"));
+                }
+            }
+        }
+
+        // A restart has no work while the older version is also the installed one.
+        let is_installed = step.kind != Kind::Restart || is_done(goal.source);
+        let cause = if is_installed { goal.step } else { goal.source };
+        // Only its probe knows whether a step leaves a component as it is on purpose.
+        let is_optional = step.node.is_none() || Name::Applied.is_in(&step.ensures);
+        let has_work = matches!(probes.get(&cause), Some(Ok(Check::Needs { .. })));
+        if let Some(components) = running.remove(&goal.step)
+            && (has_work || !(is_optional || is_done(cause)))
+        {
+            older.entry(cause).or_insert(components);
+        }
+    }
+
+    // An installation needs its repository before it, and its restart after it.
+    let mut found = Vec::new();
+    for goal in &goals {
+        let step = plan.step(goal.step);
+        let needs_repository = |id: StepId| {
+            let is_over = matches!(saved.state().step(id).state, StepState::Done | StepState::Skipped);
+            plan.step(id).node == step.node
+                && program(plan.step(id)).is_some()
+                && (!is_over || older.contains_key(&id))
+        };
+        let is_needed = if Name::Repository.is_in(&step.ensures) {
+            matches!(probes.get(&goal.step), Some(Ok(Check::Needs { .. })))
+                && plan.ids().any(needs_repository)
+        } else {
+            step.kind == Kind::Restart && older.contains_key(&goal.source)
+        };
+        if is_needed || older.contains_key(&goal.step) {
+            found.push(Downgrade {
+                step: goal.step,
+                components: older.get(&goal.step).cloned().unwrap_or_default(),
+            });
+        }
+    }
+    found
+}
+
+/// The version that a step has brought.
+#[derive(Clone)]
+struct Goal {
+    step: StepId,
+    /// The step that names the version: this one, or the installation that it follows.
+    source: StepId,
+    version: Version,
+}
+
+fn goals(plan: &Plan, steps: &[StepId]) -> Vec<Goal> {
+    let mut goals: Vec<Goal> = Vec::new();
+    for id in steps.iter().copied() {
+        let step = plan.step(id);
+        let own = step.args.values().find_map(|value| match value {
+            Value::Version(version) => Some(version.clone()),
+            Value::Minor(minor) => Some(Version {
+                major: minor.major,
+                minor: minor.minor,
+                patch: 0,
+                pre: String::new(),
+                vendor: String::new(),
+            }),
+            _ => None,
+        });
+        let is_followed =
+            |goal: &&Goal| plan.step(goal.step).ensures.iter().any(|claim| step.follows.contains(claim));
+        if let Some(version) = own {
+            goals.push(Goal { step: id, source: id, version });
+        } else if let Some(followed) = goals.iter().rfind(is_followed).cloned() {
+            goals.push(Goal { step: id, ..followed });
+        }
+    }
+    goals
+}
+
+/// Returns the name of what a step installs.
+fn program(step: &Step) -> Option<&str> {
+    step.ensures.iter().map(Claim::parts).find_map(|(name, _)| match name {
+        "binaries" => Some(name),
+        // A restore of etcd brings back the old one.
+        "applied" if Name::ApiServer.is_in(&step.ensures) => Some("ClusterConfiguration"),
+        _ => name.strip_suffix("_installed"),
+    })
+}
+
+fn installs(step: &Step) -> bool {
+    program(step).is_some() || Name::Repository.is_in(&step.ensures)
+}
+
+/// Returns the running components that are older than their steps have left them.
+async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> HashMap<StepId, BTreeSet<String>> {
+    let mut older: HashMap<StepId, BTreeSet<String>> = HashMap::new();
+    let ports = &session.ports;
+    let Some(kube) = &ports.kube else { return older };
+    let Some(now) = retried(ports, || stdlib::inventory::current(ports, &session.inventory)).await.or_log()
+    else {
+        return older;
+    };
+    let pods = retried(ports, || versions::of_pods(kube)).await.or_log().unwrap_or_default();
+
+    for goal in goals {
+        for (name, version) in components(plan.step(goal.step), &now, &pods) {
+            if version.release() < goal.version.release() {
+                older.entry(goal.step).or_default().insert(format!("{name} {version}"));
+            }
+        }
+    }
+    older
+}
+
+/// Returns the running components whose version a step brings. The API has no current state of a node that is not Ready.
+fn components<'a>(step: &Step, now: &'a Inventory, pods: &'a [Running]) -> Vec<(&'a str, &'a Version)> {
+    let mut found = Vec::new();
+    let kubelet = Name::Kubelet.subject_in(&step.ensures);
+    let Some(name) = &step.node else {
+        // A provider manages the control plane, and names the group of a node in a label.
+        if Name::ApiServer.subject_in(&step.ensures) == Some(CLUSTER) {
+            found.extend(now.version.as_ref().map(|version| ("kube-apiserver", version)));
+        }
+        for node in now
+            .nodes
+            .values()
+            .filter(|node| node.labels.values().any(|value| Some(value.as_str()) == kubelet))
+        {
+            found.extend(node.kubelet.as_ref().map(|version| ("kubelet", version)));
+        }
+        return found;
+    };
+    let Some(node) = now.nodes.get(name).filter(|node| node.ready) else { return found };
+
+    if kubelet.is_some() {
+        found.extend(node.kubelet.as_ref().map(|version| ("kubelet", version)));
+    }
+    let is_first = Name::Applied.is_in(&step.ensures);
+    let is_server = Name::ApiServer.is_in(&step.ensures);
+    // kubeadm upgrades kube-proxy with the last API server.
+    let has_proxy = is_first
+        && is_server
+        && now.nodes.values().all(|other| !other.control_plane || other.apiserver == node.apiserver);
+    for pod in pods.iter().filter(|_| is_first || is_server) {
+        if pod.node.as_ref().map_or(has_proxy, |other| other == name) {
+            found.push((pod.name, &pod.version));
+        }
+    }
+    found
+}
