@@ -8,10 +8,10 @@ use engine::scheduler::{Input, Mode};
 use engine::stop::StopCause;
 use operations::identity::whoami;
 use operations::record::control_socket::{PAUSED, Request, send};
-use operations::record::key;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
+use operations::run::cluster_notes;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::released_pods;
@@ -21,18 +21,16 @@ use crate::cli::Cli;
 use crate::run::next_steps::{print_with_nodes, propose, report_changed_playbook};
 use crate::terminal::Console;
 
-/// Pauses a run: no new steps start, as after the first Ctrl-C. A run with a key needs no process for this, because its Job or
-/// its fleet would start the next one.
+/// Pauses a run: no new steps start, as after the first Ctrl-C.
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let why = reason(why)?;
     let mut saved = RunRecord::open_unfinished(&cli.context, run, "pause", &[("--why", why.as_str())])?;
     let cause = StopCause::Person;
     let by = whoami();
 
-    // A run with a key continues when its command is repeated, so it can be paused without a process.
+    // A run continues when its command is repeated, so it can be paused without a process.
     if !saved.has_other_process() {
-        let can_continue = key::key_of(&saved.folder).is_some() && !waits_for_a_person(&saved);
-        if !can_continue || !saved.append_if_new(Input::Pause { cause, by, why })? {
+        if waits_for_a_person(&saved) || !saved.append_if_new(Input::Pause { cause, by, why })? {
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
         cli.console.say(&format!("run {} starts no new steps until a person continues it", saved.id()));
@@ -77,6 +75,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     }
 
     saved.append(Input::Abort { by, why }, too_late)?;
+    cluster_notes::close(&cli.context, &saved);
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
     print_released_pods(cli, &saved);
     print_with_nodes(cli, &saved);

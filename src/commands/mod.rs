@@ -17,7 +17,7 @@ mod lsp;
 mod man;
 mod mcp;
 mod new;
-mod open_upgrade;
+mod open_run;
 mod plan;
 mod rbac;
 mod rehearse;

@@ -8,7 +8,7 @@ use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::Connection;
 use operations::{Exit, Result};
 
-use super::downloads;
+use super::{downloads, open_run};
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
 use crate::report::plan::summary::Depth;
@@ -24,12 +24,23 @@ const ROWS: usize = 17;
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
 pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
     let console = cli.console;
-    let request = RunRequest::read(&cli.context, args)?;
+    let mut request = RunRequest::read(&cli.context, args)?;
+    let open = open_run::choose(cli, &mut request, None)?;
+    if let Some((saved, changes)) = &open {
+        if console.style != Style::Json && !form.markdown && !form.diff && !form.downloads {
+            return open_run::preview(cli, args, saved, changes);
+        }
+        // These formats need the checks and the forecast, which a stored plan lacks.
+        console.warn_always(&format!(
+            "run {} is open, and this command would continue it; this is a new plan for the remaining work",
+            saved.id()
+        ));
+        open_run::keep_options(cli, saved, &mut request)?;
+    }
+    let args = &request.args;
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;
     }
-
-    super::open_upgrade::mention(cli, &request);
 
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
@@ -42,6 +53,9 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
 
         let mut planned = connection.prepare(&request, &given).await?;
         let cli = &Cli { context: connection.context, console };
+        if open.is_none() {
+            open_run::check_new_plan(cli, args, "", &planned).await?;
+        }
         forecast(&cli.context, args, &mut planned).await;
 
         let has_summary = shows_summary(console) && !form.markdown && !form.steps;

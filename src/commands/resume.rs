@@ -8,7 +8,7 @@ use operations::plan::accept;
 use operations::record::control_socket::{Request, send};
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
-use operations::run::decision::{must_be_excludable, must_be_idle, must_keep_work, reason};
+use operations::run::decision::{Changes, must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::new_settings;
 use operations::{Error, Exit, Result, one_line};
@@ -16,6 +16,7 @@ use operations::{Error, Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::cli::args::ResumeArgs;
 use crate::commands::approve::print_approvals;
+use crate::run::downgrades;
 use crate::run::next_steps::{print_exceptions, print_with_nodes, report_changed_playbook};
 use crate::terminal::Console;
 
@@ -50,25 +51,22 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
 
     // Show what follows, and ask.
     console.must_be_able_to_ask(*yes, "kup status")?;
-    print_what_follows(console, &saved);
-    if let Some(settings) = &settings {
-        console.say(&one_line(&format!("set for the rest of the run: {}", settings.text())));
-    }
     for node in without {
         must_be_excludable(&saved, node)?;
     }
-    if !without.is_empty() {
-        console.say(&one_line(&format!("left out for the rest of the run: {}", without.join(", "))));
-    }
     must_keep_work(&saved, without)?;
-    saved.must_have_same_files()?;
-    report_changed_playbook(cli, &saved);
-    console.confirm(*yes, &format!("Continue {}?", saved.in_question()))?;
+    let mut changes = Changes {
+        settings,
+        without: without.clone(),
+        accepts_finding: !accepted.is_empty(),
+        notes: Vec::new(),
+    };
+    confirm(cli, &saved, &changes, *yes)?;
 
-    let mut without = without.clone();
-    without.retain(|node| !saved.state().excluded_nodes.contains(node));
+    changes.without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
         print_unreported(console, &saved, &accepted);
+        let Changes { settings, without, .. } = changes;
         send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;
         if saved.is_alive() {
             console.say("the process that waits for this run continues it");
@@ -77,17 +75,37 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
 
     // No process waits, so this one records the decisions and continues the run.
-    for node in without {
-        saved
-            .append(Input::ExcludeNode { node, by: whoami(), why: why.clone() }, "it is being rolled back")?;
-    }
-    if let Some(settings) = settings {
-        saved.append(Input::ChangeSettings(settings), "it is over")?;
-    }
+    changes.record(&mut saved, &why)?;
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
     launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+}
+
+/// Shows how a run would continue, and fails unless the user agrees.
+pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &Changes, yes: bool) -> Result<()> {
+    saved.must_have_same_files()?;
+    print_changes(cli, saved, changes)?;
+    cli.console.confirm(yes, &format!("Continue {}?", saved.in_question()))
+}
+
+/// Prints what a run waits for, and what will differ from its plan.
+pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<()> {
+    let console = cli.console;
+    print_what_follows(console, saved);
+    for note in &changes.notes {
+        console.note(&one_line(note));
+    }
+    if let Some(settings) = &changes.settings {
+        console.say(&one_line(&format!("set for the rest of the run: {}", settings.text())));
+    }
+    if !changes.without.is_empty() {
+        console.say(&one_line(&format!("left out for the rest of the run: {}", changes.without.join(", "))));
+    }
+    report_changed_playbook(cli, saved);
+    let shown = downgrades::print(cli, saved, &changes.without);
+    // An accepted finding may let the version check pass.
+    if changes.accepts_finding { Ok(()) } else { shown }
 }
 
 /// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock
@@ -107,6 +125,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
 
     cli.console.must_be_able_to_ask(yes, "kup status")?;
     print_what_follows(cli.console, &saved);
+    downgrades::print(cli, &saved, &[])?;
     let run = saved.in_question();
     let question = match force {
         Some(_) => {

@@ -1,32 +1,25 @@
-//! `kup run FILE`: makes a plan, asks for confirmation, and executes the plan. `--key` also continues an earlier run.
+//! `kup run FILE`: makes a plan, asks for confirmation, and executes the plan. A repeated command continues its run.
 
 use std::sync::Arc;
 
 use engine::plan::Plan;
-use engine::scheduler::Input;
-use operations::environment::same_machines::check_cluster;
-use operations::identity::whoami;
 use operations::options::RunOptions;
-use operations::options::stored::save_run_options;
-use operations::plan::accept;
 use operations::plan::forecast::forecast;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
 use operations::prepare::Connection;
-use operations::record::run_record::RunRecord;
-use operations::record::state::{final_exit, waits_for_a_person};
+use operations::record::state::waits_for_a_person;
 use operations::run::key::RunKey;
 use operations::run::{launch, stay};
 use operations::{Error, Exit, Result, one_line, printable};
 use stdlib::finding::blocks_drains;
 
-use super::open_upgrade;
+use super::open_run;
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::plan::nothing;
 use crate::report::plan::summary::Depth;
 use crate::run::findings::{Entered, Findings, shows_summary};
-use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
 use crate::run::offers::Offers;
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
@@ -53,86 +46,31 @@ impl From<RunCommand> for NewRun {
     }
 }
 
-/// Runs a playbook. With a key, continues its run or reports how it ended.
+/// Runs a playbook, or continues its run.
 pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
-    let request = RunRequest::read(&cli.context, &command.args)?;
+    let mut request = RunRequest::read(&cli.context, &command.args)?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
-    let Some(key) = &command.key else {
-        return match cli.context.global.journal {
-            Some(_) => Err(Error::usage("`--journal` needs a key").hint("name the run, e.g. `--key dev-1`")),
-            None => match open_upgrade::continue_it(cli, command, &request)? {
-                Some(exit) => Ok(exit),
-                None => begin(cli, command, &request, None),
-            },
-        };
+    if command.key.is_none() && cli.context.global.journal.is_some() {
+        return Err(Error::usage("`--journal` needs a key").hint("name the run, e.g. `--key dev-1`"));
+    }
+
+    let key = command
+        .key
+        .as_ref()
+        .map(|key| RunKey::take(&cli.context, key, &request, command.stay))
+        .transpose()?;
+    let found = match &key {
+        Some(key) => key.find(&cli.context, &request, command.plan.as_deref())?,
+        None => open_run::choose(cli, &mut request, command.plan.as_deref())?,
     };
-    let key = RunKey::take(&cli.context, key, &request, command.stay)?;
-    let exit = match key.find(&cli.context)? {
-        Some(saved) => continue_run(cli, command, &key, saved)?,
-        None => begin(cli, command, &request, Some(&key))?,
+    let exit = match found {
+        Some((saved, changes)) => open_run::continue_run(cli, command, key.as_ref(), saved, changes)?,
+        None => begin(cli, command, &request, key.as_ref())?,
     };
-    if command.stay { stay_until_end(cli, &key, exit) } else { Ok(exit) }
-}
-
-/// Continues the run of a key, or reports how it ended.
-fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> Result<Exit> {
-    let args = &command.args;
-    let console = cli.console;
-    let run = saved.id();
-
-    // `--plan` must name the plan with which the run has started.
-    let hash = &saved.stored.digest;
-    if let Some(wanted) = command.plan.as_deref()
-        && !hash.starts_with(wanted)
-    {
-        let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
-        return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
+    match &key {
+        Some(key) if command.stay => stay_until_end(cli, key, exit),
+        _ => Ok(exit),
     }
-    save_run_options(&saved.folder, args);
-
-    // A person may have answered after the last process had ended.
-    let answers = key.answers(&saved)?;
-    if !answers.is_empty() {
-        return stay::carry_out(&cli.context, cli, key, saved, answers);
-    }
-
-    if let Some(exit) = final_exit(&saved) {
-        check_cluster(&cli.context, &saved)?;
-        let how = match exit {
-            Exit::Compensated if !saved.summary().has_failed() => "rolled back",
-            exit => exit.meaning(),
-        };
-        console.say(&format!("run {run} has already ended: {how}"));
-        print_exceptions(console, &saved);
-        print_next_commands(cli, &saved);
-        return Ok(exit);
-    }
-
-    // Without `--stay`, the same command retries a failed step. But a script repeats it too, so it never ends a person's pause.
-    if waits_for_a_person(&saved) && (command.stay || saved.state().stops.is_paused_by_person()) {
-        let why = one_line(saved.summary().pause().unwrap_or_default());
-        console.say(&format!("run {run} is paused: {why}"));
-        print_with_nodes(cli, &saved);
-        return Ok(Exit::Paused);
-    }
-
-    // The run can continue, if the user agrees.
-    saved.must_have_same_files()?;
-    report_changed_files(cli, &saved);
-    if let Some(state) = saved.awaited_rollback() {
-        console.alarm(&format!("run {run} {state}"));
-    }
-    console.confirm(command.yes, &format!("Continue {}?", saved.in_question()))?;
-
-    // The repeated command has the same `--accept`, so record only what is new.
-    let accepted = accept::read(&args.accept, &args.why)?;
-    let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
-    let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
-    accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
-
-    let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
-    inputs.push(Input::Continue { by: whoami() });
-    launch::resume(&cli.context, cli, saved, inputs, key.claim())
 }
 
 /// Makes a plan, and executes it.
@@ -151,7 +89,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     let mut offers = Offers::new(console, may_ask);
 
     request.environment.block_on(async {
-        let mut args = command.args.clone();
+        let mut args = request.args.clone();
         let mut given = questions::parameters(console, request)?;
         console.waiting("checking the cluster");
         let mut connection =
@@ -161,6 +99,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         if !shows_summary(console) {
             console.say(&planned.cluster_line());
         }
+        open_run::check_new_plan(cli, &args, &entered.key, &planned).await?;
 
         // An offer is a value for a parameter that settles a finding. kup asks for the needed ones before it shows the plan, and
         // for the optional ones after that. Each accepted offer leads to a new plan.

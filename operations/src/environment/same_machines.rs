@@ -93,7 +93,13 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
     };
     let names: Vec<&str> = changed.iter().map(|changed| changed.node.as_str()).collect();
     if undoes || !changed.iter().all(is_worker) || scheduler.changes_only(&names) {
-        return Err(error.hint("if a machine was replaced, start a new run: it checks each step again"));
+        error = error.hint("if a machine was replaced, start a new run: it checks each step again");
+        let abort = saved.options.complete(&format!("kup abort {run} --why 'a new machine'"));
+        return Err(error.hint(if undoes {
+            String::new()
+        } else {
+            format!("first abort this one: `{abort}`")
+        }));
     }
     let without: String = names.iter().map(|node| format!(" --without {node}")).collect();
     let resume = saved.options.complete(&format!("kup resume {run}{without}"));

@@ -7,6 +7,7 @@ use runtime::journal::RunDir;
 use serde::{Deserialize, Serialize};
 
 use super::global::kubeconfig_from_environment;
+use crate::digest::digest;
 use crate::files::paths::{absolute, short};
 use crate::identity::who;
 use crate::options::global::GlobalOptions;
@@ -18,6 +19,9 @@ const OPTIONS_FILE: &str = "options.json";
 
 /// The file with the options that started the run.
 const COMMAND_FILE: &str = "command.json";
+
+/// The file with the hash of the hosts file.
+const HOSTS_FILE: &str = "hosts-hash.json";
 
 /// The options of a run, as its folder has them.
 #[derive(Default, Serialize, Deserialize)]
@@ -57,13 +61,29 @@ impl StoredOptions {
 }
 
 /// Stores the options that started a run.
-pub fn save_run_options(folder: &RunDir, args: &RunOptions) {
+pub(crate) fn save_run_options(folder: &RunDir, args: &RunOptions) {
     let mut saved = args.clone().with_paths(|path| absolute(&path).unwrap_or(path));
     // The name of a shipped playbook is not a path.
     if args.file.as_ref().is_some_and(|file| !file.exists()) {
         saved.file.clone_from(&args.file);
     }
     save_for_proposals(folder, COMMAND_FILE, &saved);
+    if let Some(hash) = hosts_hash(args) {
+        save_for_proposals(folder, HOSTS_FILE, &hash);
+    }
+}
+
+/// Returns whether a command gives another hosts file than the `first` command of a run, or an edited one.
+pub(crate) fn has_other_hosts(folder: &RunDir, first: &RunOptions, args: &RunOptions) -> bool {
+    // kup 0.6.0 stored only the path.
+    let before = folder.read_json::<String>(HOSTS_FILE).ok().or_else(|| hosts_hash(first));
+    args.hosts.is_some() && (first.hosts.is_none() || hosts_hash(args) != before)
+}
+
+fn hosts_hash(args: &RunOptions) -> Option<String> {
+    // A pipe cannot be read again.
+    let path = args.hosts.as_ref().filter(|path| path.is_file())?;
+    Some(digest(&std::fs::read_to_string(path).ok()?))
 }
 
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because

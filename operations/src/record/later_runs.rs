@@ -8,7 +8,7 @@ use dsl::value::Version;
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::event::{Event, Outcome};
-use engine::plan::StepId;
+use engine::plan::{Step, StepId};
 use engine::problem::{Remedy, Values};
 use engine::scheduler::StepState;
 use jiff::Timestamp;
@@ -35,9 +35,9 @@ pub struct ChangingRun {
     /// Its ID.
     pub run: String,
     /// The title of its playbook, with its parameters.
-    title: String,
+    pub(crate) title: String,
     /// The user who started it.
-    by: String,
+    pub(crate) by: String,
     /// The time of its last change, in milliseconds since the Unix epoch.
     pub(crate) time: u64,
     /// Whether it has changed a version of the control plane.
@@ -51,7 +51,10 @@ pub struct ChangingRun {
     deleted_servers: Vec<String>,
     /// The version to which it has brought the whole cluster, if it is an upgrade and is done.
     #[serde(skip_serializing_if = "Option::is_none")]
-    reached: Option<Version>,
+    pub(crate) reached: Option<Version>,
+    /// Whether it can still be resumed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_open: bool,
 }
 
 /// The action that a command is about to take on a run.
@@ -69,7 +72,7 @@ impl ChangingRun {
         if saved.outcome() == Some(Outcome::Compensated) {
             return None;
         }
-        let is_change = |(_, event): &(u64, Event)| matches!(event, Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } if counts(saved, *step));
+        let is_change = |(_, event): &(u64, Event)| matches!(event, Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } if counts(saved.plan().step(*step)));
         let last = saved.recorded.events.iter().rposition(is_change)?;
         let time = saved.recorded.time(last).unwrap_or(start_time(saved) + saved.recorded.events[last].0);
         ChangingRun::with_steps(saved, time, |id| has_changed(saved, id))
@@ -83,7 +86,7 @@ impl ChangingRun {
 
     fn with_steps(saved: &RunRecord, time: u64, is_chosen: impl Fn(StepId) -> bool) -> Option<ChangingRun> {
         let steps: Vec<StepId> =
-            saved.plan().ids().filter(|id| counts(saved, *id) && is_chosen(*id)).collect();
+            saved.plan().ids().filter(|id| counts(saved.plan().step(*id)) && is_chosen(*id)).collect();
         if steps.is_empty() {
             return None;
         }
@@ -105,6 +108,7 @@ impl ChangingRun {
             has_more_workers,
             deleted_servers,
             reached: saved.target().filter(|_| has_all_nodes(saved)).cloned(),
+            is_open: !saved.has_ended(),
         })
     }
 
@@ -372,8 +376,7 @@ fn has_all_nodes(saved: &RunRecord) -> bool {
 }
 
 /// Returns whether a step changes something on which another run can depend.
-fn counts(saved: &RunRecord, id: StepId) -> bool {
-    let step = saved.plan().step(id);
+pub(crate) fn counts(step: &Step) -> bool {
     // A change of the cluster without a claim can be a mere test, such as that of `std/validate`.
     let has_claim = step.ensures.iter().any(|claim| claim.name != Name::Changed);
     step.touches_cluster() && !step.only_downloads() && (step.effect != Effect::ChangesCluster || has_claim)

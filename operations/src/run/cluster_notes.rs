@@ -67,23 +67,49 @@ fn changes(
 /// Adds the notes on its cluster to the record of a real run that could continue or go back. Without an answer, the journals on
 /// this machine are the only source; a command that changes something asks again.
 pub fn add_to(cx: &Context, saved: &mut RunRecord) {
-    if saved.is_simulated() || saved.is_over() || saved.is_alive() {
-        return;
+    if !saved.is_over() && !saved.is_alive() {
+        saved.notes_on_cluster =
+            with_cluster(cx, saved, async |ports| read(&ports).await).unwrap_or_default();
+    }
+}
+
+/// Tells other machines that an aborted run is no longer open. No other run edits its note, so this needs no lock.
+pub fn close(cx: &Context, saved: &RunRecord) {
+    with_cluster(cx, saved, async |ports| {
+        let mut closed = BTreeMap::new();
+        for mut note in read(&ports).await? {
+            if note.run == saved.id() && note.is_open {
+                note.is_open = false;
+                closed.insert(note.run.clone(), serde_json::to_string(&note).ok());
+            }
+        }
+        notes::write(&ports, closed).await
+    });
+}
+
+/// Sends requests to the cluster of a real run. Returns `None` if it does not answer in time.
+fn with_cluster<T>(
+    cx: &Context,
+    saved: &RunRecord,
+    ask: impl AsyncFnOnce(Ports) -> Result<T, String>,
+) -> Option<T> {
+    if saved.is_simulated() {
+        return None;
     }
     let connection = RunAccess::choose(cx, saved).cx.global.connection();
     if !saved.cluster().is_selected_by(&connection) {
-        return;
+        return None;
     }
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
 
     let asked = async {
         let cluster = real::connect(&connection).await.or_log()?;
-        read(&real::ports(Some(cluster), SshOptions::default())).await.or_log()
+        ask(real::ports(Some(cluster), SshOptions::default())).await.or_log()
     };
-    let notes = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
     // A credential plugin can still be running.
     runtime.shutdown_background();
-    saved.notes_on_cluster = notes.ok().flatten().unwrap_or_default();
+    answer.ok().flatten()
 }
 
 #[cfg(test)]

@@ -1,13 +1,45 @@
 //! Checks the decision of a person about a run: its reason, its step or its nodes, and whether it comes in time.
 
 use engine::inventory::Node;
-use engine::plan::StepId;
-use engine::scheduler::StepState;
+use engine::plan::{NewSettings, StepId};
+use engine::scheduler::{Input, StepState};
 
+use crate::identity::whoami;
 use crate::plan::accept::check_reason;
 use crate::record::run_record::RunRecord;
 use crate::record::state::step_state;
 use crate::{Context, Error, Exit, Result, shell_word};
+
+/// The changes that `kup resume` or a repeated command makes to a run.
+#[derive(Default)]
+pub struct Changes {
+    /// The new settings.
+    pub settings: Option<Box<NewSettings>>,
+    /// Further nodes to exclude.
+    pub without: Vec<String>,
+    /// Whether the command accepts a new finding.
+    pub accepts_finding: bool,
+    /// Notes to show before the run continues.
+    pub notes: Vec<String>,
+}
+
+impl Changes {
+    /// Returns whether the run stays as it is.
+    pub fn is_empty(&self) -> bool {
+        self.settings.is_none() && self.without.is_empty()
+    }
+
+    /// Writes the changes to the journal of an inactive run.
+    pub fn record(self, saved: &mut RunRecord, why: &str) -> Result<()> {
+        for node in self.without {
+            saved.append(
+                Input::ExcludeNode { node, by: whoami(), why: why.to_string() },
+                "it is being rolled back",
+            )?;
+        }
+        self.settings.map_or(Ok(()), |settings| saved.append(Input::ChangeSettings(settings), "it is over"))
+    }
+}
 
 /// Reads the reason for a decision. It can be omitted, but it must have a letter.
 pub fn reason(why: Option<&str>) -> Result<String> {

@@ -5,6 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::sync::{Arc, OnceLock};
 
+use engine::event::Event;
 use engine::params::GivenValue;
 use engine::scheduler::Input;
 use runtime::journal::{Journal, JournalError, RunDir, lock_alone};
@@ -14,6 +15,8 @@ use crate::digest::digest;
 use crate::files::loader;
 use crate::identity::lock_owner;
 use crate::options::run::is_extension_file;
+use crate::options::sim::OF_RUN;
+use crate::options::stored::save_run_options;
 use crate::plan::request::RunRequest;
 use crate::playbook::compile::own_digest;
 use crate::random_code::random_code;
@@ -21,7 +24,10 @@ use crate::record::in_secrets::{Owner, SecretStore};
 use crate::record::key::{FILE, KeyFile, KeyedRequest, asked, busy, last, path};
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
+use crate::record::state::final_exit;
+use crate::run::decision::Changes;
 use crate::run::launch::Claim;
+use crate::run::open_run;
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// A key that only this process can use.
@@ -85,9 +91,14 @@ impl RunKey {
         Ok(RunKey { asked, stays, file, last, run: OnceLock::new(), secrets, me, owner: OnceLock::new() })
     }
 
-    /// Returns the run of the key, or `None` if it has not begun. Fails if another process works on it, or if it was asked to
-    /// do something else.
-    pub fn find(&self, cx: &Context) -> Result<Option<RunRecord>> {
+    /// Returns the run of the key and what the request changes there, or `None` if it has not begun. Fails if another process
+    /// works on it, or if the request needs a new run. `plan` is the hash in `--plan`.
+    pub fn find(
+        &self,
+        cx: &Context,
+        request: &RunRequest,
+        plan: Option<&str>,
+    ) -> Result<Option<(RunRecord, Changes)>> {
         let store = cx.store()?;
         let run = match &self.secrets {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
@@ -105,8 +116,14 @@ impl RunKey {
         };
         self.remember(&run)?;
         let saved = self.saved(cx)?;
-        self.must_be_same(&saved)?;
-        Ok(Some(saved))
+        let changes = self.compare(&saved, request)?;
+
+        let hash = &saved.stored.digest;
+        if let Some(wanted) = plan.filter(|wanted| !hash.starts_with(*wanted)) {
+            let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
+            return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
+        }
+        Ok(Some((saved, changes)))
     }
 
     /// Reads the run, which must have begun.
@@ -178,11 +195,40 @@ impl RunKey {
         })
     }
 
-    fn must_be_same(&self, saved: &RunRecord) -> Result<()> {
+    fn compare(&self, saved: &RunRecord, request: &RunRequest) -> Result<Changes> {
         let run = saved.id();
         let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
-        let Some(difference) = self.asked.difference(&before) else { return Ok(()) };
+        let is_open = final_exit(saved).is_none();
+        let Some(mut difference) = self.asked.difference(&before) else {
+            save_run_options(&saved.folder, &request.args);
+            // The first command always fits, even if a newer kup reads the playbook differently.
+            let has_new_settings = is_open && saved.scheduler().plan().params != saved.plan().params;
+            return Ok(if has_new_settings {
+                open_run::compare(saved, request).unwrap_or_default()
+            } else {
+                Changes::default()
+            });
+        };
+
+        // A command that may have finished the run must also be able to report its end.
+        let was_continued =
+            saved.recorded.events.iter().any(|(_, event)| matches!(event, Event::RunResumed { .. }));
+        let own_cluster = format!("{OF_RUN}{run}");
+        let has_same_machines = self.asked.options.iter().all(|(name, value)| {
+            matches!(name.as_str(), "--with" | "--without")
+                || before.options.get(name) == Some(value)
+                || *value == own_cluster
+        });
+        let has_same_place = saved.is_simulated() == request.args.sim.is_some()
+            && self.asked.options.get("--journal") == before.options.get("--journal");
+        if (is_open || was_continued) && has_same_machines && has_same_place {
+            match open_run::compare(saved, request) {
+                Ok(changes) if is_open || changes.is_empty() => return Ok(changes),
+                Err(why) if is_open => difference = one_line(&why),
+                _ => {}
+            }
+        }
         Err(Error::usage(format!("run {run} has the key `{}`, but {difference}", self.asked.key))
             .hint(format!("use another `--key`, or look at that run with `kup status {run}`")))
     }

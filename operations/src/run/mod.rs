@@ -13,7 +13,7 @@ pub mod launch;
 pub mod leftovers;
 pub mod new_settings;
 mod notify;
-pub mod open_upgrade;
+pub mod open_run;
 pub mod operator;
 pub mod released_pods;
 pub mod rollback;

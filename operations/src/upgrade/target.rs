@@ -10,7 +10,7 @@ use crate::options::stored::load_run_options;
 use crate::plan::params::today;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
-use crate::run::open_upgrade;
+use crate::run::open_run;
 use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster};
 use crate::{Context, Error, Result};
 
@@ -90,9 +90,10 @@ impl Target {
 
     /// Does the same for the open upgrade of the cluster.
     pub fn of_open_upgrade(cx: &Context, args: &RunOptions, wanted: &Release) -> Option<Target> {
-        let saved = open_upgrade::find(cx, args)?;
-        let playbook = load_run_options(&saved.folder)?.file?;
-        Target::of_run(&saved, playbook.to_str()?, wanted)
+        open_run::find(cx, args).iter().find_map(|saved| {
+            let playbook = load_run_options(&saved.folder)?.file?;
+            Target::of_run(saved, playbook.to_str()?, wanted)
+        })
     }
 
     /// Returns the target of a run, if it is the wanted one, and the playbook with this name is a shipped one.

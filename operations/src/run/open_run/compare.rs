@@ -1,0 +1,174 @@
+//! Compares a repeated command with its run. Only the options that it gives count: the others keep their stored values.
+
+use std::collections::BTreeSet;
+
+use engine::event::Event;
+use engine::params::{GivenValue, Origin, RawValue};
+use engine::plan::NewSettings;
+use engine::scheduler::StepState;
+use indexmap::IndexMap;
+
+use crate::library::shipped;
+use crate::options::run::is_extension_file;
+use crate::options::stored::{has_other_hosts, load_run_options};
+use crate::plan::request::RunRequest;
+use crate::plan::{applications, logins};
+use crate::playbook::compile::own_digest;
+use crate::record::new_settings::{Change, Refusal, change};
+use crate::record::run_record::RunRecord;
+use crate::record::stored_playbook::{self, Playbook};
+use crate::run::decision::{Changes, must_be_excludable, must_keep_work};
+
+/// The reason in the journal that distinguishes a repeated command from `kup resume --set`.
+const REPEATED: &str = "repeated command";
+
+/// Returns what a command changes in its run, or why it needs a new run.
+pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, String> {
+    let args = &request.args;
+    let mut changes = Changes::default();
+    let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it began")?;
+    let texts = changed_values(saved, &playbook, request, &mut changes.notes)?;
+    if texts.contains_key("target") {
+        return Err("it has another target".into());
+    }
+    compare_playbook(saved, request)?;
+
+    // A resume gives a changed file only to the remaining steps.
+    if let Some(path) = saved.changed_files().first() {
+        let is_applied =
+            |id| saved.plan().step(id).can_change() && saved.state().step(id).state == StepState::Done;
+        if saved.must_have_same_files().is_err()
+            || saved.plan().ids().any(|id| is_applied(id) && saved.has_changed_file(id))
+        {
+            return Err(format!("`{path}` has changed since it began"));
+        }
+    }
+
+    if !args.only.is_empty()
+        && BTreeSet::from_iter(&args.only) != BTreeSet::from_iter(&saved.stored.inventory.only)
+    {
+        return Err("it has other nodes".into());
+    }
+    if let Some(first) = load_run_options(&saved.folder) {
+        if (args.ssh.is_some() && args.ssh != first.ssh) || has_other_hosts(&saved.folder, &first, args) {
+            return Err("it has other hosts".into());
+        }
+        if args.approval_codes && !first.approval_codes {
+            return Err("it has no approval codes".into());
+        }
+    }
+
+    let excluded = saved.left_out();
+    changes.without = args.without.iter().filter(|node| !excluded.contains(node)).cloned().collect();
+    for node in &changes.without {
+        must_be_excludable(saved, node).map_err(|error| error.message)?;
+    }
+    must_keep_work(saved, &changes.without).map_err(|error| error.message)?;
+    if let Some(all) = super::kept_options(saved, request) {
+        changes.notes.push(format!("omitted options keep their values: `{}`", all.words("run")));
+    }
+    if texts.is_empty() {
+        return Ok(changes);
+    }
+
+    let names = Vec::from_iter(texts.keys().map(String::as_str)).join("`, `");
+    let are_settings =
+        playbook.program.params.iter().all(|param| param.is_setting || !texts.contains_key(&param.name));
+    match change(saved, &playbook, &texts) {
+        Ok(None) => {}
+        Ok(Some(Change { settings, plan })) => {
+            applications::check(&plan).map_err(|wrong| wrong.message)?;
+            changes.settings = Some(Box::new(NewSettings { why: REPEATED.to_string(), ..settings }));
+        }
+        Err(Refusal::NoEffect) if are_settings => {
+            changes.notes.push(format!("no remaining step uses `{names}`"))
+        }
+        Err(Refusal::NoEffect) => return Err(format!("it has another value for `{names}`")),
+        Err(Refusal::OtherPlan(reason)) => return Err(format!("`{names}` needs a new plan: {reason}")),
+        Err(Refusal::Params(wrong)) => return Err(wrong[0].message.clone()),
+    }
+    Ok(changes)
+}
+
+/// Fails if the command has a file that the run lacks. The same file can have another path on another machine.
+fn compare_playbook(saved: &RunRecord, request: &RunRequest) -> Result<(), String> {
+    let (Some(before), Some(now)) =
+        (&saved.stored.playbook, stored_playbook::to_store(&request.sources, &request.args))
+    else {
+        // kup 0.4.0 stored only a digest.
+        let has_extensions =
+            load_run_options(&saved.folder).is_some_and(|first| first.with.len() == request.args.with.len());
+        let is_same = request.program.title == saved.plan().title
+            && own_digest(&request.sources) == saved.stored.playbook_digest;
+        return if is_same && has_extensions { Ok(()) } else { Err("it has another playbook".into()) };
+    };
+
+    if shipped::text(&now.root) != shipped::text(&before.root) {
+        return Err("it has another playbook".into());
+    }
+    if now.texts.get(&now.root) != before.texts.get(&before.root) {
+        return Err(format!("its playbook `{}` has changed since it began", now.root));
+    }
+    for name in &now.extensions {
+        if !is_extension_file(name.as_ref()) && !before.extensions.contains(name) {
+            return Err(format!("it was started without `--with {name}`"));
+        }
+    }
+    for (path, text) in &now.texts {
+        if !before.texts.values().any(|known| known == text) {
+            return Err(format!("`{path}` is new or has changed since it began"));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the given values that the run does not have, as `kup resume --set` takes them.
+fn changed_values(
+    saved: &RunRecord,
+    playbook: &Playbook,
+    request: &RunRequest,
+    notes: &mut Vec<String>,
+) -> Result<IndexMap<String, String>, String> {
+    let all = request.given().map_err(|error| error.message)?;
+    logins::refuse(&playbook.program, &playbook.sources, &all).map_err(|error| error.message)?;
+
+    let plan = saved.scheduler().plan();
+    let mut texts = IndexMap::new();
+    for (name, given) in all {
+        let param = playbook.program.params.iter().find(|param| param.name == name);
+        let value = param.and_then(|param| given.value(&param.ty).ok());
+        if let (Some(param), Some(value), Some(current)) = (param, &value, plan.params.get(&name)) {
+            let is_default = saved.plan().origins.get(&name) == Some(&Origin::Default.to_string());
+            // An explicit `batch` also turns off the overlap of nodes.
+            if value == current && !(name == "batch" && is_default) {
+                continue;
+            }
+
+            // A Job repeats its command unchanged, which must not undo a later `kup resume --set`.
+            let last = match last_repeated(saved, &name) {
+                Some(text) => GivenValue::set(text).value(&param.ty).ok(),
+                None => saved.plan().params.get(&name).filter(|_| !is_default).cloned(),
+            };
+            if value != current && last.as_ref() == Some(value) {
+                notes.push(format!("`{name}` stays {current}, because `kup resume --set` has changed it"));
+                continue;
+            }
+        }
+
+        let text = match (given.written, value) {
+            (RawValue::Text(text), _) => text,
+            (_, Some(value)) => value.to_string(),
+            (_, None) => return Err(format!("it has another value for `{name}`")),
+        };
+        texts.insert(name, text);
+    }
+    Ok(texts)
+}
+
+/// Returns the last value that a repeated command has given to a setting.
+fn last_repeated(saved: &RunRecord, name: &str) -> Option<String> {
+    saved.recorded.events.iter().rev().find_map(|(_, event)| match event {
+        Event::SettingsChanged(new) if new.why == REPEATED => new.settings.get(name).cloned(),
+        _ => None,
+    })
+}

@@ -1,0 +1,158 @@
+//! A repeated command continues the open run of its playbook, because only that run can undo its changes and
+//! knows the decisions of its users. A command that differs starts a new run, unless that would override such a decision.
+
+mod compare;
+mod new_run;
+
+use std::collections::BTreeSet;
+
+use dsl::program::Kind;
+use engine::claim::Name;
+use engine::event::{Event, Outcome};
+use engine::plan::{Plan, StepId};
+use engine::stop::StopCause;
+use runtime::failed_read::OrLog;
+use runtime::real::{self, SshOptions};
+
+pub use self::compare::compare;
+pub use self::new_run::{check_new_plan, kept_options};
+use crate::Context;
+use crate::environment::Environment;
+use crate::options::RunOptions;
+use crate::options::sim::{OF_RUN, first_run};
+use crate::options::stored::{StoredOptions, has_playbook_of};
+use crate::record::later_runs::{Direction, LaterRuns, counts};
+use crate::record::open_runs;
+use crate::record::run_record::RunRecord;
+use crate::run::cluster_notes;
+
+/// Returns the open runs of a command's playbook on its cluster, the newest first.
+pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
+    let mut runs = unfinished(cx, args);
+    // `kup upgrade` chooses its playbook itself.
+    let is_any_upgrade = args.file.is_none() || args.upgrade.is_some();
+    runs.retain(|saved| has_playbook_of(&saved.folder, args) || (is_any_upgrade && is_upgrade(saved.plan())));
+
+    let asks_cluster = args.sim.is_none() && !args.no_cluster && !runs.is_empty();
+    let cluster = if asks_cluster { cluster_id(cx) } else { None };
+    runs.retain(|saved| is_on_cluster(cx, saved, args, cluster.as_deref()));
+    for saved in &mut runs {
+        cluster_notes::add_to(cx, saved);
+    }
+    runs.retain(|saved| !is_replaced(cx, saved));
+    runs
+}
+
+/// Returns whether `kup pause` has stopped a run. The rollback of a node or a step also pauses it, but only for a repair.
+pub fn is_paused_on_request(saved: &RunRecord) -> bool {
+    let mut is_requested = false;
+    let mut is_rolling_back = false;
+    for (_, event) in &saved.recorded.events {
+        match event {
+            Event::NodeRollbackStarted { .. } | Event::StepRollbackStarted { .. } => is_rolling_back = true,
+            Event::RunFinished { .. } => is_rolling_back = false,
+            Event::Stopping { cause: Some(StopCause::Person), .. } if !is_rolling_back => is_requested = true,
+            Event::RunResumed { .. } if !is_rolling_back => is_requested = false,
+            _ => {}
+        }
+    }
+    is_requested && saved.state().stops.is_paused_by_person()
+}
+
+/// Returns the command that aborts a run to make room for a new one.
+pub fn abort_command(saved: &RunRecord) -> String {
+    saved.options.complete(&format!("kup abort {} --why 'a new plan'", saved.id()))
+}
+
+/// Returns the runs that could continue, on all real clusters or on the simulated cluster of a command.
+fn unfinished(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
+    let of_run = |sim: &str| first_run(&RunRecord::open(cx, Some(sim.strip_prefix(OF_RUN)?)).ok()?.folder);
+    let simulation = args.sim.as_deref().and_then(of_run);
+    if args.sim.is_some() && simulation.is_none() {
+        return Vec::new();
+    }
+
+    let mut runs = open_runs::not_over(cx, simulation.as_deref(), None);
+    // The cluster lock protects a run that is executing.
+    runs.retain(|saved| saved.state().can_go_forward() && (saved.is_stopped() || !saved.is_alive()));
+    runs.retain(|saved| !changed_nodes(saved.plan()).is_empty());
+    runs
+}
+
+/// Returns the ID of the cluster that the options select, if its API answers.
+fn cluster_id(cx: &Context) -> Option<String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let id = runtime.block_on(async {
+        let cluster = real::connect(&cx.global.connection()).await.or_log()?;
+        stdlib::inventory::cluster_id(&real::ports(Some(cluster), SshOptions::default())).await
+    });
+    // A credential plugin can still be running.
+    runtime.shutdown_background();
+    id
+}
+
+/// Returns whether a run works on the machines of a command. `cluster` is the ID of their cluster, if it is known.
+fn is_on_cluster(cx: &Context, saved: &RunRecord, args: &RunOptions, cluster: Option<&str>) -> bool {
+    let inventory = &saved.stored.inventory;
+    match cluster {
+        _ if args.sim.is_some() => true,
+        Some(cluster) => inventory.cluster == cluster,
+        None if inventory.cluster.is_empty() => {
+            let Ok(Environment::Real { hosts: Some(hosts), .. }) = Environment::new(cx, args) else {
+                return false;
+            };
+            // Another ssh config can give the same names to other machines.
+            let config = StoredOptions::new(&cx.global).global.ssh_config;
+            StoredOptions::read(&saved.folder)
+                .is_some_and(|stored| config.is_none() || stored.global.ssh_config == config)
+                && hosts.iter().any(|host| inventory.nodes.values().any(|node| node.ssh == host.ssh))
+        }
+        // The run itself may have stopped the API server.
+        None => !args.no_cluster && saved.cluster().is_selected_by(&cx.global.connection()),
+    }
+}
+
+/// Returns whether a later run has superseded this one, or has taken over its nodes with the same playbook.
+fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
+    let later = LaterRuns::of(cx, saved);
+    if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
+        return true;
+    }
+
+    let (Ok(store), Some(args)) = (cx.store(), saved.run_options()) else { return false };
+    let own = &saved.stored.inventory;
+    for run in store.begun().unwrap_or_default().iter().rev().take_while(|run| *run != saved.id()) {
+        if let Some(folder) = store.get(run)
+            && first_run(&folder) == first_run(&saved.folder)
+            && has_playbook_of(&folder, &args)
+            && let Ok(other) = RunRecord::load(cx, folder)
+            && other.stored.inventory.cluster == own.cluster
+            && other.outcome() != Some(Outcome::Compensated)
+        {
+            let plan = other.plan();
+            let mut covered: BTreeSet<&str> = plan.ids().filter_map(|id| plan.subject(id)).collect();
+            covered.extend(other.stored.inventory.excluded.iter().map(String::as_str));
+            let remaining = saved.plan().ids().filter(|id| saved.scheduler().may_still_start(*id));
+            if remaining.filter_map(|id| saved.plan().subject(id)).all(|node| covered.contains(node)) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Returns the nodes that a plan changes, and `None` if it changes anything else. Tests and backups are not changes.
+fn changed_nodes(plan: &Plan) -> BTreeSet<Option<&str>> {
+    let takes_snapshot = plan.steps.iter().any(|step| Name::Snapshot.is_in(&step.ensures));
+    let is_change = |id: &StepId| {
+        let step = plan.step(*id);
+        // In a backup, a local command uploads the snapshot.
+        step.changes() && (counts(step) || step.kind == Kind::Object || (step.is_custom() && !takes_snapshot))
+    };
+    plan.ids().filter(is_change).map(|id| plan.subject(id)).collect()
+}
+
+fn is_upgrade(plan: &Plan) -> bool {
+    plan.params.contains_key("target")
+        && plan.steps.iter().any(|step| engine::component::versioned(step).next().is_some())
+}

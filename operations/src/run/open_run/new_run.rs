@@ -1,0 +1,178 @@
+//! A new run beside an open one keeps its options, and must not override the decisions of its users.
+
+use dsl::value::Type;
+use engine::plan::Plan;
+use runtime::failed_read::OrLog;
+
+use super::{
+    abort_command, changed_nodes, is_on_cluster, is_paused_on_request, is_replaced, is_upgrade, unfinished,
+};
+use crate::options::RunOptions;
+use crate::options::stored::has_playbook_of;
+use crate::plan::planning::Planned;
+use crate::plan::request::RunRequest;
+use crate::playbook::compile;
+use crate::record::later_runs::ChangingRun;
+use crate::record::run_record::RunRecord;
+use crate::run::cluster_notes;
+use crate::wording::first_of;
+use crate::{Context, Error, Exit, Result};
+
+/// Returns the options of a command together with those of the open run that it omits. Returns `None` if it omits none, or if
+/// it applies the playbook to other nodes, for which a value such as `gone=true` may be wrong.
+pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOptions> {
+    // A pipe cannot be read again.
+    let file = request.args.file.as_ref().filter(|file| file.is_file() || !file.exists())?;
+    let first = saved.run_options()?;
+    let given = request.given().ok()?;
+    let mut args = request.args.clone();
+
+    let mut has_other_nodes = !args.only.is_empty() && args.only != first.only;
+    for param in request.program.params.iter().filter(|param| matches!(param.ty, Type::Node | Type::Nodes)) {
+        if let Some(value) = given.get(&param.name) {
+            has_other_nodes |= value.value(&param.ty).ok().as_ref() != saved.plan().params.get(&param.name);
+        }
+    }
+    if has_other_nodes && !is_upgrade(saved.plan()) {
+        return None;
+    }
+
+    for extension in first.with {
+        if !args.with.iter().any(|known| known.file_name() == extension.file_name()) {
+            args.with.push(extension);
+        }
+    }
+    for node in first.without {
+        if !args.without.contains(&node) && !args.only.contains(&node) {
+            args.without.push(node);
+        }
+    }
+    if args.only.is_empty() {
+        args.only = first.only;
+    }
+    if args.path.is_empty() {
+        args.path = first.path;
+    }
+    args.values = args.values.or(first.values);
+    args.ssh = args.ssh.or(first.ssh);
+    args.hosts = args.hosts.or(first.hosts);
+    args.approval_codes |= first.approval_codes;
+
+    // An edited playbook may no longer have a parameter. The plan reports an extension that cannot be read.
+    let mut program = None;
+    if args.with != request.args.with {
+        program = compile::read(file, &args.path, &args.with).ok().and_then(|checked| checked.program);
+    }
+    let params = &program.as_ref().unwrap_or(&request.program).params;
+    let is_omitted = |pair: &String| {
+        let name = pair.split('=').next().unwrap_or_default().trim();
+        !given.contains_key(name) && params.iter().any(|param| param.name == name)
+    };
+    args.set.extend(first.set.into_iter().filter(is_omitted));
+    args.set_file.extend(first.set_file.into_iter().filter(is_omitted));
+    (args.words("run") != request.args.words("run")).then_some(args)
+}
+
+/// Fails if a new plan would override a decision in an open run. Otherwise returns a note for each open run of another playbook
+/// or machine. `key` has the options that give the new run its key.
+#[runtime::boxed(?Send)]
+pub async fn check_new_plan(
+    cx: &Context,
+    args: &RunOptions,
+    key: &str,
+    planned: &Planned,
+) -> Result<Vec<String>> {
+    let mut notes = Vec::new();
+    let mut on_cluster = Vec::new();
+    if changed_nodes(&planned.plan).is_empty() {
+        return Ok(notes);
+    }
+    let cluster = Some(planned.session.inventory.cluster.as_str()).filter(|id| !id.is_empty());
+    if args.sim.is_none() && cluster.is_some() {
+        on_cluster = cluster_notes::read(&planned.session.ports).await.or_log().unwrap_or_default();
+    }
+
+    for mut saved in unfinished(cx, args) {
+        saved.notes_on_cluster.clone_from(&on_cluster);
+        if !is_on_cluster(cx, &saved, args, cluster) || is_replaced(cx, &saved) {
+            continue;
+        }
+        // Any other playbook can be a repair.
+        let is_same_playbook = has_playbook_of(&saved.folder, args);
+        if is_same_playbook || (is_upgrade(saved.plan()) && is_upgrade(&planned.plan)) {
+            must_not_override(cx, &saved, args, key, &planned.plan)?;
+        }
+        if !is_same_playbook || !key.is_empty() {
+            notes.push(format!("run {} ({}) is still open", saved.id(), saved.description()));
+        }
+    }
+
+    for note in on_cluster.iter().filter(|note| note.is_open) {
+        let ChangingRun { run, title, by, time, .. } = note;
+        let is_local = cx.store().is_ok_and(|store| store.has_begun(run));
+        let mut later = on_cluster.iter().filter(|later| later.time > *time);
+        if !is_local && !later.any(|later| later.title == *title || later.reached.is_some()) {
+            notes.push(format!("run {run} ({title}) by {by} is still open on another machine"));
+        }
+    }
+    Ok(notes)
+}
+
+fn must_not_override(
+    cx: &Context,
+    saved: &RunRecord,
+    args: &RunOptions,
+    key: &str,
+    plan: &Plan,
+) -> Result<()> {
+    let changed = changed_nodes(plan);
+    let mut lost = Vec::new();
+    if has_rollback_window(saved) {
+        lost.push("its rollback window".to_string());
+    }
+    if !changed.is_disjoint(&changed_nodes(saved.plan())) {
+        if !saved.state().open_approvals.is_empty() {
+            lost.push("its pending approval".to_string());
+        }
+        if is_paused_on_request(saved) {
+            lost.push("its pause".to_string());
+        }
+    }
+
+    for id in saved.plan().ids().filter(|id| saved.summary().waived.contains_key(id)) {
+        let skipped = saved.plan().step(id);
+        if plan
+            .steps
+            .iter()
+            .any(|step| step.changes() && step.key == skipped.key && step.text == skipped.text)
+        {
+            lost.push(format!("its skip of `{}`", skipped.key));
+        }
+    }
+
+    // `--only` is how a user finishes an excluded node after its repair.
+    let mut excluded = saved.left_out();
+    excluded.retain(|node| changed.contains(&Some(node.as_str())) && !args.only.contains(node));
+    if !excluded.is_empty() {
+        lost.push(format!("its exclusion of {}", first_of(&excluded)));
+    }
+    if lost.is_empty() {
+        return Ok(());
+    }
+
+    let mut again = args.clone();
+    again.without.extend(excluded);
+    let message =
+        format!("run {} is still open, and a new run would override {}", saved.id(), lost.join(" and "));
+    Err(Error::new(Exit::Blocked, message)
+        .hint(format!("continue it: `{}`", saved.command("resume")))
+        .hint(format!("or abort it: `{}`", abort_command(saved)))
+        .hint(format!("then start again: `{}{key}`", again.command("run", &cx.global))))
+}
+
+/// Returns whether a run has upgraded a component with `way_back`, and can still restore it.
+fn has_rollback_window(saved: &RunRecord) -> bool {
+    saved.plan().params.get("way_back").is_some_and(|time| time.to_string() != "0s")
+        && ChangingRun::so_far(saved).is_some_and(|run| run.has_changed_versions())
+        && saved.scheduler().point_of_no_return().is_none()
+}

@@ -1,0 +1,234 @@
+//! `kup run`, `kup upgrade` and `kup plan` for a playbook that already has a run: an open one, or that of `--key`.
+
+use engine::scheduler::{Input, StepState};
+use operations::environment::same_machines::check_cluster;
+use operations::identity::whoami;
+use operations::options::RunOptions;
+use operations::plan::accept;
+use operations::plan::planning::Planned;
+use operations::plan::request::RunRequest;
+use operations::record::later_runs::{Direction, LaterRuns};
+use operations::record::place::Place;
+use operations::record::run_record::RunRecord;
+use operations::record::state::{final_exit, waits_for_a_person};
+use operations::run::decision::Changes;
+use operations::run::key::RunKey;
+use operations::run::launch::{self, Claim};
+use operations::run::open_run::{self, abort_command, is_paused_on_request};
+use operations::run::stay;
+use operations::wording::{count, first_of};
+use operations::{Exit, Result, one_line};
+
+use super::resume::{confirm, print_changes};
+use super::run::NewRun;
+use crate::cli::Cli;
+use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes};
+
+/// Returns the run that a command without a key continues, and what it changes there. If it needs a new run instead, warns of
+/// the open one, and adds its options to the request. `plan` is the hash in `--plan`.
+pub(super) fn choose(
+    cli: &Cli,
+    request: &mut RunRequest,
+    plan: Option<&str>,
+) -> Result<Option<(RunRecord, Changes)>> {
+    let mut newest = None;
+    for saved in open_run::find(&cli.context, &request.args) {
+        match compare(cli, &saved, request, plan) {
+            Ok(changes) => return Ok(Some((saved, changes))),
+            Err(why) => newest = newest.or(Some((saved, why))),
+        }
+    }
+
+    if let Some((saved, why)) = newest {
+        cli.console.warn(&format!(
+            "run {} ({}) is still open, and this command does not continue it: {why}. Only that run can undo its changes. \
+             Continue it with `{}`, or end it with `{}`",
+            saved.id(),
+            saved.description(),
+            saved.command("resume"),
+            abort_command(&saved)
+        ));
+        keep_options(cli, &saved, request)?;
+    }
+    Ok(None)
+}
+
+fn compare(
+    cli: &Cli,
+    saved: &RunRecord,
+    request: &RunRequest,
+    plan: Option<&str>,
+) -> Result<Changes, String> {
+    let changes = open_run::compare(saved, request)?;
+    let state = saved.state();
+    let why = if plan.is_some_and(|wanted| !saved.stored.digest.starts_with(wanted)) {
+        "it has another plan"
+    } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
+        "it has a key"
+    } else if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
+        "its rollback has not ended"
+    } else if !request.args.fault.is_empty() || !request.args.answer.is_empty() {
+        "only a new run gets new faults and answers"
+    } else if LaterRuns::of(&cli.context, saved).must_allow(Direction::Forward(&changes.without)).is_err() {
+        "a later run has superseded it"
+    } else {
+        return Ok(changes);
+    };
+    Err(why.to_string())
+}
+
+/// Adds the options of an open run that a request omits.
+pub(super) fn keep_options(cli: &Cli, saved: &RunRecord, request: &mut RunRequest) -> Result<()> {
+    if let Some(args) = open_run::kept_options(saved, request) {
+        cli.console.note(&one_line(&format!(
+            "omitted options are kept from run {}: `{}`",
+            saved.id(),
+            args.words("run")
+        )));
+        *request = RunRequest::read(&cli.context, &args)?;
+    }
+    Ok(())
+}
+
+/// Mentions the other open runs on the cluster. Fails if a new plan would override a decision in one of them.
+pub(super) async fn check_new_plan(cli: &Cli, args: &RunOptions, key: &str, planned: &Planned) -> Result<()> {
+    for note in open_run::check_new_plan(&cli.context, args, key, planned).await? {
+        cli.console.note(&one_line(&note));
+    }
+    Ok(())
+}
+
+/// Continues the run of a repeated command, or reports why it cannot continue.
+pub(super) fn continue_run(
+    cli: &Cli,
+    command: &NewRun,
+    key: Option<&RunKey>,
+    mut saved: RunRecord,
+    mut changes: Changes,
+) -> Result<Exit> {
+    let console = cli.console;
+    let run = saved.id().to_string();
+
+    if let Some(key) = key {
+        // An answer from another process can continue this run, so the changes must be in its journal first.
+        if !changes.is_empty() && (command.stay || cli.context.global.journal.is_some()) {
+            confirm(cli, &saved, &changes, command.yes)?;
+            std::mem::take(&mut changes).record(&mut saved, "")?;
+        }
+        let answers = key.answers(&saved)?;
+        if !answers.is_empty() {
+            return stay::carry_out(&cli.context, cli, key, saved, answers);
+        }
+        if let Some(exit) = final_exit(&saved) {
+            return report_end(cli, &saved, exit);
+        }
+    }
+
+    // Without `--stay`, the same command retries a failed step. But a script repeats it too, so it never ends a person's pause.
+    let stays_paused = match key {
+        Some(_) => waits_for_a_person(&saved) && (command.stay || saved.state().stops.is_paused_by_person()),
+        None => is_paused_on_request(&saved),
+    };
+    if stays_paused {
+        print_pause(cli, &saved, &changes);
+        return Ok(Exit::Paused);
+    }
+
+    // The repeated command has the same `--accept`, so record only what is new.
+    let accepted = accept::read(&command.args.accept, &command.args.why)?;
+    let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
+    let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
+    accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
+    changes.accepts_finding = !accepted.is_empty();
+    for new in &accepted {
+        changes.notes.push(format!("accepted for the rest of the run: {}", new.finding));
+    }
+
+    if key.is_none() {
+        let abort = abort_command(&saved);
+        console.note(&one_line(&format!(
+            "run {run} is still open, so kup continues it; to plan again instead, first run `{abort}`"
+        )));
+    }
+    confirm(cli, &saved, &changes, command.yes)?;
+    let why = command.args.why.join("; ");
+    changes.record(&mut saved, &why)?;
+
+    let (saved, start, claim) = match key {
+        Some(key) => (saved, Input::Continue { by: whoami() }, key.claim()),
+        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
+    };
+    let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
+    launch::resume(&cli.context, cli, saved, inputs, claim)
+}
+
+fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
+    check_cluster(&cli.context, saved)?;
+    let how = match exit {
+        Exit::Compensated if !saved.summary().has_failed() => "rolled back",
+        exit => exit.meaning(),
+    };
+    cli.console.say(&format!("run {} has already ended: {how}", saved.id()));
+    print_exceptions(cli.console, saved);
+    print_next_commands(cli, saved);
+    Ok(exit)
+}
+
+fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
+    let why = one_line(saved.summary().pause().unwrap_or("a user has asked for the pause"));
+    cli.console.say(&format!("run {} is paused: {why}", saved.id()));
+    if !changes.is_empty() {
+        cli.console.warn_always("the new `--set` or `--without` was not applied; pass it to `kup resume`");
+    }
+    print_with_nodes(cli, saved);
+}
+
+/// Shows what a repeated command would do: its changes, and the rest of the stored plan.
+pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
+    let console = cli.console;
+    let is_paused = is_paused_on_request(saved);
+    if !is_paused {
+        console.note(&format!("run {} is open, and this command would continue it", saved.id()));
+        print_changes(cli, saved, changes)?;
+    }
+
+    // Nodes with the same remaining steps share one list.
+    let plan = saved.scheduler().plan();
+    let excluded = [saved.left_out(), changes.without.clone()].concat();
+    let mut lanes: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
+    for id in plan.ids() {
+        let is_left = saved.scheduler().may_still_start(id)
+            || matches!(saved.state().step(id).state, StepState::Running { .. });
+        let is_skipped = saved.scheduler().is_to_be_skipped(id)
+            || plan.nodes_of(id).any(|node| excluded.iter().any(|name| name == node));
+        if is_left && !is_skipped && plan.step(id).work.is_wanted() {
+            let node = plan.subject(id).unwrap_or("cluster");
+            match lanes.last_mut() {
+                Some((nodes, steps)) if nodes[0] == node => steps.push(&plan.step(id).text),
+                _ => lanes.push((vec![node.to_string()], vec![plan.step(id).text.as_str()])),
+            }
+        }
+    }
+    let total = lanes.iter().map(|(_, steps)| steps.len()).sum();
+    lanes.dedup_by(|next, first| {
+        let is_same = next.1 == first.1;
+        if is_same {
+            first.0.append(&mut next.0);
+        }
+        is_same
+    });
+
+    console.result(&format!("{} left in {}", count(total, "step"), saved.in_question()));
+    for (nodes, steps) in lanes {
+        console.result(&format!("  {}", one_line(&first_of(&nodes))));
+        for step in steps {
+            console.result(&format!("    {}", one_line(step)));
+        }
+    }
+    if is_paused {
+        print_pause(cli, saved, changes);
+    } else {
+        console.next(&args.command("run", &cli.context.global));
+    }
+    Ok(Exit::Done)
+}
