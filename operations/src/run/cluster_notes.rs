@@ -88,7 +88,7 @@ pub fn close(cx: &Context, saved: &RunRecord) {
 }
 
 /// Sends requests to the cluster of a real run. Returns `None` if it does not answer in time.
-fn with_cluster<T>(
+pub(super) fn with_cluster<T>(
     cx: &Context,
     saved: &RunRecord,
     ask: impl AsyncFnOnce(Ports) -> Result<T, String>,

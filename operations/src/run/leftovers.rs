@@ -1,21 +1,16 @@
 //! The leftovers on the cluster of a run, for `kup status`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use runtime::port::Ports;
-use runtime::real::{self, SshOptions};
 use runtime::session::Session;
 
 use crate::environment::{Environment, secrets};
 use crate::options::sim::first_run;
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
-use crate::run::access::RunAccess;
+use crate::run::cluster_notes::with_cluster;
 use crate::{Context, one_line};
-
-/// How long a command that only shows a run waits for its cluster.
-const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Describes the leftovers that the API shows, without the nodes that the run itself keeps out of service. The list is empty while
 /// a process works on the run. Returns `None` if the API of a real cluster does not answer in time.
@@ -26,7 +21,7 @@ pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<String>> {
     let found = if saved.is_simulated() {
         of_simulation(cx, saved).unwrap_or_default()
     } else {
-        of_real_cluster(cx, saved)?
+        with_cluster(cx, saved, async |ports| Ok(look(ports, saved).await)).flatten()?
     };
 
     let own = engine::law::OutOfService::of(saved.plan(), &saved.recorded.events);
@@ -37,22 +32,6 @@ pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<String>> {
         }
     }
     Some(lines)
-}
-
-fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
-    let connection = RunAccess::choose(cx, saved).cx.global.connection();
-    if !saved.cluster().is_selected_by(&connection) {
-        return None;
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let asked = async {
-        let cluster = real::connect(&connection).await.ok()?;
-        look(real::ports(Some(cluster), SshOptions::default()), saved).await
-    };
-    let found = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
-    // A credential plugin can still be running.
-    runtime.shutdown_background();
-    found.ok()?
 }
 
 /// kup has to repeat all runs of a simulated cluster, so it looks only if another one can have left something.
