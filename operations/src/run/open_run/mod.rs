@@ -118,6 +118,9 @@ fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
     if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
         return true;
     }
+    if !saved.state().open_approvals.is_empty() || is_paused_on_request(saved) {
+        return false;
+    }
 
     let (Ok(store), Some(args)) = (cx.store(), saved.run_options()) else { return false };
     let own = &saved.stored.inventory;

@@ -7,6 +7,7 @@ use runtime::failed_read::OrLog;
 use super::{
     abort_command, changed_nodes, is_on_cluster, is_paused_on_request, is_replaced, is_upgrade, unfinished,
 };
+use crate::files::paths::absolute;
 use crate::options::RunOptions;
 use crate::options::stored::has_playbook_of;
 use crate::plan::planning::Planned;
@@ -38,7 +39,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     }
 
     for extension in first.with {
-        if !args.with.iter().any(|known| known.file_name() == extension.file_name()) {
+        if !args.with.iter().any(|known| absolute(known) == absolute(&extension)) {
             args.with.push(extension);
         }
     }
