@@ -3,6 +3,7 @@
 mod careful_rollback;
 mod causes;
 mod culprits;
+mod downgrades;
 mod exceptions;
 mod faults;
 mod later_runs;
