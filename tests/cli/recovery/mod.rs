@@ -9,6 +9,7 @@ mod faults;
 mod later_runs;
 mod node_rollback;
 mod open_upgrade;
+mod repeated_command;
 pub(super) mod resume_settings;
 mod rollback;
 mod undo_again;

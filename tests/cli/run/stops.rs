@@ -31,6 +31,7 @@ stage change { run command "touch HERE/last" on=local }
 const FLEET: &str = "playbook = \"app.kup\"\n[[wave]]\nname = \"all\"\nclusters = [\"lab\"]\n";
 
 const RUN: &str = "run app.kup --yes --key dev-1";
+const WITHOUT_KEY: &str = "run app.kup --yes";
 
 fn cluster(playbook: &str) -> (Kup, Web) {
     let api = api("one");
@@ -99,6 +100,35 @@ fn a_pause_survives_a_kill() {
     assert!(!kup.path("last").exists());
     kup.run("resume --yes").exits(0);
     assert!(kup.path("last").exists());
+}
+
+#[test]
+fn a_repeated_command_without_a_key_does_not_end_the_pause_of_a_person() {
+    let (kup, _api) = cluster(BUSY);
+    let child = begin(&kup, WITHOUT_KEY);
+    kup.run("pause --why incident").exits(0);
+    go(&kup);
+    kup.ended(child).exits(3);
+
+    kup.run(WITHOUT_KEY).exits(3).says(" is paused: ").says("incident").says("next: kup resume ");
+    let kup = with_playbook(kup, "app.kup", &format!("# Reviewed.\n{BUSY}"));
+    kup.run(WITHOUT_KEY).exits(4).says("its pause");
+    assert!(!kup.path("last").exists());
+
+    kup.run("resume --yes").exits(0);
+    assert!(kup.path("last").exists());
+}
+
+#[test]
+fn a_repeated_command_without_a_key_continues_after_a_signal() {
+    let (kup, _api) = cluster(WAITS);
+    let child = begin(&kup, WITHOUT_KEY);
+    wait_for_event(&kup, "work_began");
+    terminate(&child);
+    kup.ended(child).exits(3);
+    go(&kup);
+
+    kup.run(WITHOUT_KEY).exits(0).says("so kup continues it");
 }
 
 #[test]

@@ -1,0 +1,328 @@
+//! A repeated command continues its open run, starts a new one, or stops. It never loses a decision, an approval or an extension.
+
+use std::fs;
+
+use crate::cli::access::cluster_name::real_cluster;
+use crate::cli::simulator::drill::id;
+use crate::cli::{changes, nodes_of, run_id, with_playbook};
+use crate::support::sshd::{Hosts, OPTIONS};
+use crate::support::terminal::Terminal;
+use crate::support::{Kup, Ran, by_hand};
+
+const SHAPE: &str =
+    "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 3 }]\nworkload = []\n";
+
+/// Fails on w2 until this node is repaired. A new run repeats the command on w1.
+const APP: &str = r#"playbook "Greet"
+param word: string = "hello"
+stage workers {
+  each node in workers batch=1 {
+    drain
+    run command "echo ${word} ${node}" { undo { run command "echo undo" } }
+    if node.name == "w2" { read command "test -e /tmp/ready" { retry 0 } }
+    uncordon
+  }
+}
+"#;
+
+const BALANCER: &str =
+    r#"at drain { before { run command "echo leave ${node}" { undo { run command "echo join" } } } }"#;
+
+const APPROVAL: &str = r#"at uncordon where name == "w1" { approve "is it well?" }"#;
+
+/// Fails on w3, so that the run stays open after w2 is excluded.
+const PROBE: &str =
+    r#"at uncordon where name == "w3" { before { read command "test -e /tmp/ready" { retry 0 } } }"#;
+
+const RUN: &str = "run app.kup";
+const KEYED: &str = "run app.kup --sim shape.toml --key dev-1 --yes";
+const UPGRADE: &str = "upgrade v1.37.3";
+
+/// A simulated cluster with a paused run.
+struct OpenRun {
+    kup: Kup,
+    run: String,
+}
+
+impl OpenRun {
+    #[track_caller]
+    fn start(command: &str, options: &str) -> OpenRun {
+        let kup = Kup::new().with("shape.toml", SHAPE).with("app.kup", APP);
+        let kup = kup.with("lb.kup", BALANCER).with("ask.kup", APPROVAL).with("probe.kup", PROBE);
+        let sim = if options.contains("--sim") { "" } else { "--sim shape.toml" };
+        kup.run(&format!("{command} {options} {sim} --yes")).exits(3);
+        OpenRun { run: run_id(&kup), kup }
+    }
+
+    /// Runs a command in which `RUN` stands for the ID.
+    fn enter(&self, line: &str) -> Ran {
+        self.kup.run(&line.replace("RUN", &self.run))
+    }
+
+    fn repeat(&self, command: &str, options: &str) -> Ran {
+        self.enter(&format!("{command} {options} --sim run:RUN --yes"))
+    }
+
+    fn repair(&self, node: &str) {
+        assert!(by_hand::enter(&self.kup, &format!("run:{}", self.run), node, &["touch /tmp/ready".into()]));
+    }
+
+    fn add_comment(&self, file: &str) {
+        let path = self.kup.path(file);
+        let text = fs::read_to_string(&path).unwrap();
+        fs::write(path, format!("# Reviewed.\n{text}")).unwrap();
+    }
+
+    fn journal(&self) -> String {
+        fs::read_to_string(self.kup.state().join("runs").join(&self.run).join("journal.jsonl")).unwrap()
+    }
+
+    /// Checks that a command changes nothing, and proposes both a resume and an abort.
+    #[track_caller]
+    fn refuses(&self, command: &str, options: &str) -> Ran {
+        let before = (runs(&self.kup), self.journal());
+        let ran = self.repeat(command, options).exits(4);
+        assert_eq!((runs(&self.kup), self.journal()), before);
+        ran.says(&format!("`kup resume {}", self.run)).says(&format!("`kup abort {}", self.run))
+    }
+}
+
+fn runs(kup: &Kup) -> usize {
+    fs::read_dir(kup.state().join("runs")).unwrap().count()
+}
+
+/// Returns the command in backticks that starts with a verb, without `kup`.
+#[track_caller]
+fn hinted<'r>(ran: &'r Ran, verb: &str) -> &'r str {
+    let mut commands = ran.stderr.split('`').filter_map(|part| part.strip_prefix("kup "));
+    commands.find(|command| command.starts_with(verb)).expect(&ran.stderr)
+}
+
+#[test]
+fn a_custom_playbook_continues_while_its_run_is_open_and_starts_anew_afterwards() {
+    let open = OpenRun::start(RUN, "");
+    open.repair("w2");
+
+    let continued = open.repeat(RUN, "--json").exits(0);
+    assert_eq!(nodes_of(&changes(&continued), "run command"), ["w3"]);
+
+    let anew = open.repeat(RUN, "--json").exits(0);
+    assert_eq!(nodes_of(&changes(&anew), "run command"), ["w1", "w2", "w3"]);
+}
+
+#[test]
+fn finished_nodes_are_not_rebooted_again() {
+    let reboot = "run std/node-reboot --set always=true --with probe.kup";
+    let open = OpenRun::start(reboot, "--only w2,w3");
+    open.repair("w3");
+
+    let continued = open.repeat(reboot, "--only w2,w3 --json").exits(0);
+    assert_eq!(nodes_of(&changes(&continued), "reboot"), [""; 0]);
+}
+
+#[test]
+fn an_eks_upgrade_continues() {
+    let upgrade = "run std/eks --set cluster=sim --set target=v1.34";
+    let open = OpenRun::start(upgrade, "--sim 0+3@v1.33.4-eks --fault F48@w2");
+    open.repeat(upgrade, "").says("so kup continues it");
+    assert_eq!(runs(&open.kup), 1);
+}
+
+#[test]
+fn omitted_options_keep_their_values_with_or_without_a_key() {
+    let options = "--with lb.kup --set word=bye --set job_wait=2h --without w1";
+    for (key, again) in [("", "run app.kup --sim run:RUN --yes"), ("--key dev-1", KEYED)] {
+        let open = OpenRun::start(RUN, &format!("{options} {key}"));
+        open.repair("w2");
+
+        let ran = open.enter(again).exits(0).prints("finished done, except w1");
+        ran.prints("echo leave w3").prints("echo bye w3").prints("w3 done drain job_wait=2h");
+        open.enter("status RUN").prints("state: done");
+    }
+}
+
+#[test]
+fn added_settings_and_exclusions_apply_with_or_without_a_key() {
+    for (key, again) in [("", "run app.kup --sim run:RUN --yes"), ("--key dev-1", KEYED)] {
+        let open = OpenRun::start(RUN, key);
+        let ran = open.enter(&format!("{again} --set job_wait=2h --without w2")).exits(0);
+        ran.prints("w3 done drain job_wait=2h").prints("finished done, except w2");
+        assert_eq!(runs(&open.kup), 1);
+    }
+}
+
+#[test]
+fn the_original_command_does_not_undo_the_setting_of_a_resume() {
+    let open = OpenRun::start(RUN, "--set job_wait=2h");
+    open.enter("resume --set job_wait=3h --yes").exits(3);
+    open.repair("w2");
+    open.repeat(RUN, "--set job_wait=2h").exits(0).prints("w3 done drain job_wait=3h");
+}
+
+#[test]
+fn a_change_is_shown_before_the_question() {
+    let open = OpenRun::start(RUN, "");
+    let before = open.journal();
+    let command = format!("kup {RUN} --sim run:{} --set job_wait=2h --without w2", open.run);
+    let Some(terminal) = Terminal::open(&open.kup, (200, 50), &command) else { return };
+
+    let screen = terminal.shows("Continue run");
+    assert!(screen.contains("of the run: job_wait=2h") && screen.contains("of the run: w2"), "{screen}");
+
+    terminal.types("n");
+    terminal.shows("exit 2");
+    assert_eq!((runs(&open.kup), open.journal()), (1, before));
+}
+
+#[test]
+fn a_typo_neither_continues_nor_starts_a_run() {
+    let open = OpenRun::start(RUN, "");
+    let before = open.journal();
+    for typo in ["--set job_wiat=2h", "--set job_wait=soon"] {
+        open.repeat(RUN, typo).exits(2);
+    }
+    assert_eq!((runs(&open.kup), open.journal()), (1, before));
+}
+
+#[test]
+fn a_dry_run_shows_the_remaining_steps_and_proposes_a_command_that_continues() {
+    let open = OpenRun::start(RUN, "--with lb.kup");
+    let before = open.journal();
+
+    let plan = open.enter("plan app.kup --sim run:RUN --set job_wait=2h").exits(0);
+    let screen = plan.stdout + &plan.stderr;
+    for text in ["would continue it", "job_wait=2h", "echo leave w3"] {
+        assert!(screen.contains(text), "no `{text}` in:\n{screen}");
+    }
+    assert!(!screen.contains("echo hello w1"), "{screen}");
+    assert_eq!(open.journal(), before);
+
+    let next = screen.lines().find_map(|line| line.strip_prefix("next: kup ")).expect(&screen);
+    open.kup.enter(&format!("{next} --yes")).exits(3).says("job_wait=2h");
+    assert_eq!(runs(&open.kup), 1);
+}
+
+#[test]
+fn an_added_extension_runs_in_a_new_run_that_keeps_the_omitted_options() {
+    let open = OpenRun::start(RUN, "--set word=bye");
+    open.repair("w2");
+
+    let ran = open.repeat(RUN, "--with lb.kup").exits(0).says("this command does not continue it");
+    ran.prints("echo leave w3").prints("echo bye w3");
+}
+
+#[test]
+fn an_added_shipped_extension_runs_too() {
+    let open = OpenRun::start(UPGRADE, "--sim 1+2@v1.36.8 --fault F23@w1");
+    open.enter("runs repair w1 RUN").exits(0);
+
+    let ran = open.repeat(UPGRADE, "--with std/load-balancer --set lb_leave=leave --set lb_join=join");
+    ran.exits(0).prints("done run command \"leave w2\"");
+}
+
+#[test]
+fn no_repeated_command_closes_a_rollback_window() {
+    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --way-back 10m");
+    open.enter(&format!("{UPGRADE} --sim run:RUN --dry-run")).exits(0).says("would continue it");
+    open.repeat(UPGRADE, "").exits(3);
+    assert_eq!(runs(&open.kup), 1);
+
+    for options in ["--set way_back=0s", "--with lb.kup", "--key dev-1"] {
+        open.refuses(UPGRADE, options);
+    }
+    open.refuses("upgrade v1.37.4", "");
+    open.enter("upgrade v1.37.4 --sim run:RUN --dry-run").exits(4).says("would override");
+
+    // A backup overrides nothing.
+    open.repeat("run std/etcd-backup", "").exits(0);
+    open.enter("rollback RUN --yes").exits(0);
+}
+
+#[test]
+fn a_pending_approval_stops_a_new_run_until_the_proposed_abort() {
+    let open = OpenRun::start(RUN, "--with ask.kup");
+    open.repeat(RUN, "").exits(3).says(&format!("next: kup approve {}", open.run));
+
+    let refused = open.refuses(RUN, "--with lb.kup").says("its pending approval");
+    open.kup.enter(&format!("{} --yes", hinted(&refused, "abort"))).exits(0);
+    let again = hinted(&refused, "run").replace(" --yes", "");
+    open.kup.enter(&format!("{again} --yes")).exits(3).prints("echo leave w1");
+    assert_eq!(runs(&open.kup), 2);
+}
+
+#[test]
+fn an_excluded_node_stops_a_new_run_unless_it_stays_excluded() {
+    let open = OpenRun::start(RUN, "--with probe.kup");
+    open.enter("rollback --node w2 --yes").exits(0);
+    open.enter("resume --without w2 --yes").exits(3);
+    open.repair("w3");
+    open.add_comment("probe.kup");
+
+    open.refuses(RUN, "--with probe.kup").says("its exclusion of w2");
+
+    let anew = open.repeat(RUN, "--with probe.kup --without w2 --json").exits(0);
+    assert_eq!(nodes_of(&changes(&anew), "run command"), ["w1", "w3"]);
+}
+
+#[test]
+fn a_skipped_change_stops_a_new_run_and_stays_skipped() {
+    let open = OpenRun::start(RUN, "");
+    open.enter("skip workers/w3/run-command --why done").exits(0);
+    open.repair("w2");
+
+    open.refuses(RUN, "--with lb.kup").says("its skip of `workers/w3/run-command`");
+
+    let continued = open.repeat(RUN, "--json").exits(0);
+    assert_eq!(nodes_of(&changes(&continued), "run command"), [""; 0]);
+}
+
+#[test]
+fn checks_and_backups_always_start_anew() {
+    for (playbook, options) in
+        [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]
+    {
+        let command = format!("run {playbook}");
+        let open = OpenRun::start(&command, options);
+        if options.contains("--fault") {
+            open.enter("runs repair cp1 RUN").exits(0);
+        }
+
+        open.repeat(&command, "").exits(0);
+        open.enter("status RUN").prints("state: paused");
+    }
+}
+
+#[test]
+fn a_run_on_plain_hosts_continues_unless_the_hosts_file_has_changed() {
+    let playbook =
+        "playbook \"Wait\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" } }\n";
+    let kup = with_playbook(Kup::new(), "app.kup", playbook);
+    let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
+    let both = fs::read_to_string(kup.path("hosts.toml")).unwrap();
+    let kup = kup.with("hosts.toml", "[[host]]\nname = \"a\"\n");
+    let command = format!("{RUN} --yes {OPTIONS}");
+    kup.run(&command).exits(3);
+    kup.run(&command).exits(3).says("so kup continues it");
+
+    let kup = kup.with("hosts.toml", both).with("ready", "");
+    kup.run(&command).exits(0).prints("b done run command");
+    assert_eq!(runs(&kup), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_plan_mentions_the_run_of_a_colleague_while_it_is_open() {
+    let playbook = "playbook \"Cordon\"\nstage s { each node in workers batch=1 {\n  cordon\n  \
+        if node == first(workers) { uncordon { approve \"well?\" } } else { uncordon }\n} }\n";
+    let kup = real_cluster().await.0.with("app.kup", playbook);
+    let plan = "plan app.kup --state-dir elsewhere";
+    let mention = "is still open on another machine";
+
+    for end in ["approve", "abort --why enough --yes"] {
+        let run = id(&kup.run("run app.kup --yes").exits(3));
+        kup.run(plan).exits(0).says("(Cordon) by tester").says(mention);
+
+        kup.run(&format!("{end} {run}")).exits(0);
+        let later = kup.run(plan).exits(0);
+        assert!(!later.stderr.contains(mention), "after {end}: {}", later.stderr);
+    }
+}
