@@ -21,17 +21,17 @@ pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<
 
     // A run cannot repeat a step that had no work, because its plan has no drain for it.
     let mut places: BTreeMap<(Option<&str>, bool), BTreeSet<String>> = BTreeMap::new();
-    for Downgrade { step, components } in found {
+    let mut running = BTreeSet::new();
+    for Downgrade { step, components, is_running } in found {
         let node = saved.plan().step(step).node.as_deref();
         if !components.is_empty() && !without.iter().any(|other| Some(other.as_str()) == node) {
             let can_repeat = saved.state().step(step).state == StepState::Done;
             places.entry((node, can_repeat)).or_default().extend(components);
+            running.extend((is_running && !can_repeat).then_some(node));
         }
     }
 
     for ((node, can_repeat), components) in places {
-        let is_checked =
-            components.iter().any(|name| !name.starts_with("kubeadm") && !name.starts_with("kubectl"));
         let components = Vec::from_iter(components).join(", ");
         let text = one_line(&format!("{} was downgraded to {components}", node.unwrap_or("the cluster")));
         let keep = node.and_then(|node| keep(saved, node, without));
@@ -41,7 +41,7 @@ pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<
             let abort = Proposal::new(Remedy::Abort { why: "a new plan".to_string() }, "").line(saved);
             let text = format!("{text}, and the plan of this run has no upgrade for it");
             let hint = format!("to upgrade it, enter `{abort}`, and start again");
-            if is_checked && is_stuck(saved) {
+            if running.contains(&node) && is_stuck(saved) {
                 let error = Error::new(Exit::Blocked, text).hint(hint);
                 return Err(keep.into_iter().fold(error, Error::hint));
             }

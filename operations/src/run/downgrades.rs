@@ -10,17 +10,19 @@ use engine::claim::{Claim, Name};
 use engine::component::CLUSTER;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::Failure;
 use engine::scheduler::{Input, StepState};
 use runtime::driver;
-use runtime::failed_read::{OrLog, retried};
+use runtime::failed_read::{OrLog, if_available, retried};
 use runtime::session::Session;
 use stdlib::inventory::versions::{self, Running};
 
 use crate::environment::simulation::runs_on_cluster;
 use crate::environment::{Environment, secrets};
+use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
-use crate::{Context, Result};
+use crate::{Context, Error, Result};
 
 /// A finished step whose version is no longer in place.
 pub struct Downgrade {
@@ -28,13 +30,21 @@ pub struct Downgrade {
     pub step: StepId,
     /// Its older components, such as `kubelet v1.36.8`. Empty if it only has to run again for another step.
     pub components: BTreeSet<String>,
+    /// Whether an older component runs, and is not only installed.
+    pub is_running: bool,
 }
+
+/// The older components, by the steps that have upgraded them.
+type Older = HashMap<StepId, BTreeSet<String>>;
 
 /// Looks for downgrades without the lock, so that kup can show them before its question.
 pub fn preview(cx: &Context, saved: &RunRecord) -> Result<Vec<Downgrade>> {
     // Only another run can change a simulated cluster.
     let is_untouched = saved.is_simulated() && runs_on_cluster(&saved.folder).len() < 2;
-    if is_untouched || lasting_steps(saved).is_empty() {
+    // This machine may have no access to the nodes of a Job.
+    let is_elsewhere = !matches!(saved.place, Place::Here | Place::Owned(_));
+    let goals = goals(saved);
+    if is_untouched || is_elsewhere || goals.is_empty() {
         return Ok(Vec::new());
     }
 
@@ -50,40 +60,35 @@ pub fn preview(cx: &Context, saved: &RunRecord) -> Result<Vec<Downgrade>> {
             inventory: Arc::new(saved.stored.inventory.clone()),
             secrets: secrets(&saved.stored.playbook_dir),
         };
-        Ok(find(saved, &session).await)
+        let running = older_in_api(saved.plan(), &goals, &session).await.map_err(Error::of_failure)?;
+        Ok(find(saved, &goals, running, &session).await)
     })
 }
 
 /// Returns the inputs that let a run repeat the undone steps.
 pub(super) async fn inputs(saved: &RunRecord, session: &Session) -> Vec<Input> {
+    let goals = goals(saved);
+    // The run may be what brings the API back. Its laws and its last checks still see an old component.
+    let running = older_in_api(saved.plan(), &goals, session).await.or_log().unwrap_or_default();
+
     let mut inputs = Vec::new();
-    for Downgrade { step, components } in find(saved, session).await {
+    for Downgrade { step, components, .. } in find(saved, &goals, running, session).await {
         inputs.push(Input::WorkUndone { step, now: Vec::from_iter(components).join(", ") });
     }
     inputs
 }
 
-fn lasting_steps(saved: &RunRecord) -> Vec<StepId> {
-    if saved.scheduler().can_look_again() { saved.scheduler().lasting_steps() } else { Vec::new() }
-}
-
-/// Compares the versions. What cannot be read counts as unchanged: the laws and the last checks of the run still see it.
-async fn find(saved: &RunRecord, session: &Session) -> Vec<Downgrade> {
+/// Adds the installed versions, which the probes show, to the running ones.
+async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &Session) -> Vec<Downgrade> {
     let plan = saved.scheduler().plan();
-    let goals = goals(plan, &lasting_steps(saved));
-    if goals.is_empty() {
-        return Vec::new();
-    }
-
-    // The API shows what runs, and the probes show what is installed.
-    let mut running = older_in_api(plan, &goals, session).await;
     let is_asked = |id: &StepId| installs(plan.step(*id)) || running.contains_key(id);
     let asked = goals.iter().map(|goal| goal.step).filter(is_asked).collect();
     let probes = driver::probe_again(plan, asked, &crate::library::actions(), session).await;
     let is_done = |id: StepId| matches!(probes.get(&id), Some(Ok(Check::Done(_))));
 
-    let mut older: HashMap<StepId, BTreeSet<String>> = HashMap::new();
-    for goal in &goals {
+    let mut older = Older::new();
+    let mut causes = BTreeSet::new();
+    for goal in goals {
         let step = plan.step(goal.step);
         if let Some(Ok(Check::Needs { undo_state, .. })) = probes.get(&goal.step)
             && let Some(program) = program(step)
@@ -105,12 +110,13 @@ async fn find(saved: &RunRecord, session: &Session) -> Vec<Downgrade> {
             && (has_work || !(is_optional || is_done(cause)))
         {
             older.entry(cause).or_insert(components);
+            causes.insert(cause);
         }
     }
 
     // An installation needs its repository before it, and its restart after it.
     let mut found = Vec::new();
-    for goal in &goals {
+    for goal in goals {
         let step = plan.step(goal.step);
         let needs_repository = |id: StepId| {
             let is_over = matches!(saved.state().step(id).state, StepState::Done | StepState::Skipped);
@@ -128,6 +134,7 @@ async fn find(saved: &RunRecord, session: &Session) -> Vec<Downgrade> {
             found.push(Downgrade {
                 step: goal.step,
                 components: older.get(&goal.step).cloned().unwrap_or_default(),
+                is_running: causes.contains(&goal.step),
             });
         }
     }
@@ -143,9 +150,14 @@ struct Goal {
     version: Version,
 }
 
-fn goals(plan: &Plan, steps: &[StepId]) -> Vec<Goal> {
+fn goals(saved: &RunRecord) -> Vec<Goal> {
+    let plan = saved.plan();
     let mut goals: Vec<Goal> = Vec::new();
-    for id in steps.iter().copied() {
+    if !saved.scheduler().can_look_again() {
+        return goals;
+    }
+
+    for id in saved.scheduler().lasting_steps() {
         let step = plan.step(id);
         let own = step.args.values().find_map(|value| match value {
             Value::Version(version) => Some(version.clone()),
@@ -184,15 +196,12 @@ fn installs(step: &Step) -> bool {
 }
 
 /// Returns the running components that are older than their steps have left them.
-async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> HashMap<StepId, BTreeSet<String>> {
-    let mut older: HashMap<StepId, BTreeSet<String>> = HashMap::new();
+async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> Result<Older, Failure> {
+    let mut older = Older::new();
     let ports = &session.ports;
-    let Some(kube) = &ports.kube else { return older };
-    let Some(now) = retried(ports, || stdlib::inventory::current(ports, &session.inventory)).await.or_log()
-    else {
-        return older;
-    };
-    let pods = retried(ports, || versions::of_pods(kube)).await.or_log().unwrap_or_default();
+    let Some(kube) = ports.kube.as_ref().filter(|_| !goals.is_empty()) else { return Ok(older) };
+    let now = retried(ports, || stdlib::inventory::current(ports, &session.inventory)).await?;
+    let pods = if_available(retried(ports, || versions::of_pods(kube)).await)?.unwrap_or_default();
 
     for goal in goals {
         for (name, version) in components(plan.step(goal.step), &now, &pods) {
@@ -201,7 +210,7 @@ async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> HashMap
             }
         }
     }
-    older
+    Ok(older)
 }
 
 /// Returns the running components whose version a step brings. The API has no current state of a node that is not Ready.
