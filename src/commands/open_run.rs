@@ -156,6 +156,8 @@ pub(super) fn continue_run(
 
     let (saved, start, claim) = match key {
         Some(key) => (saved, Input::Continue { by: whoami() }, key.claim()),
+        // A killed process has not finished its abort.
+        None if saved.state().stops.abort.is_some() => (saved, Input::Continue { by: whoami() }, Claim::Own),
         None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
     };
     let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
@@ -192,8 +194,13 @@ pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: 
         print_changes(cli, saved, changes)?;
     }
 
+    let mut scheduler = saved.scheduler().clone();
+    if let Some(settings) = &changes.settings {
+        scheduler.handle(saved.now(false), Input::ChangeSettings(settings.clone()));
+    }
+
     // Nodes with the same remaining steps share one list.
-    let plan = saved.scheduler().plan();
+    let plan = scheduler.plan();
     let excluded = [saved.left_out(), changes.without.clone()].concat();
     let mut lanes: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
     for id in plan.ids() {

@@ -32,7 +32,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         }
         // These formats need the checks and the forecast, which a stored plan lacks.
         console.warn_always(&format!(
-            "run {} is open, and this command would continue it; this is a new plan for the remaining work",
+            "run {} is open, and this command would continue it; below is a new plan for the remaining work, whose `--plan` starts a new run",
             saved.id()
         ));
         open_run::keep_options(cli, saved, &mut request)?;

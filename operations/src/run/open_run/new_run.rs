@@ -135,6 +135,9 @@ fn must_not_override(
         if !saved.state().open_approvals.is_empty() {
             lost.push("its pending approval".to_string());
         }
+        if saved.awaited_rollback().is_some() {
+            lost.push("its pending rollback".to_string());
+        }
         if is_paused_on_request(saved) {
             lost.push("its pause".to_string());
         }
