@@ -161,7 +161,15 @@ pub(super) fn continue_run(
         None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
     };
     let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
-    launch::resume(&cli.context, cli, saved, inputs, claim)
+    let only = saved.stored.inventory.only.join(",");
+    let all = saved.run_options().map(|args| RunOptions { only: Vec::new(), ..args });
+    let exit = launch::resume(&cli.context, cli, saved, inputs, claim)?;
+
+    if exit == Exit::Done && !only.is_empty() && command.args.only.is_empty() {
+        console.warn_always(&format!("run {run} kept `--only {only}`, so the other nodes are unchanged"));
+        console.next(&all.as_ref().unwrap_or(&command.args).command("run", &cli.context.global));
+    }
+    Ok(exit)
 }
 
 fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {

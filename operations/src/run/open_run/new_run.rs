@@ -166,12 +166,18 @@ fn must_not_override(
 
     let mut again = args.clone();
     again.without.extend(excluded);
+    let mut cost = "";
+    if has_rollback_window(saved) && plan.params.contains_key("way_back") {
+        // Only the open run can restore the old version, so a new plan with a window would be blocked.
+        again.set_value("way_back", "0s");
+        cost = "; this gives up the rollback window";
+    }
     let message =
         format!("run {} is still open, and a new run would override {}", saved.id(), lost.join(" and "));
     Err(Error::new(Exit::Blocked, message)
         .hint(format!("continue it: `{}`", saved.command("resume")))
         .hint(format!("or abort it: `{}`", abort_command(saved)))
-        .hint(format!("then start again: `{}{key}`", again.command("run", &cx.global))))
+        .hint(format!("then start again: `{}{key}`{cost}", again.command("run", &cx.global))))
 }
 
 /// Returns whether a run has upgraded a component with `way_back`, and can still restore it.
