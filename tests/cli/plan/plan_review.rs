@@ -21,7 +21,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
 
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 11m
-          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 42m
+          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 43m
           a worker may begin while stateless pods start (disable: `turn_off=overlap`)
 
         verdict: ready with warnings
@@ -35,18 +35,18 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           shop/billing         0 of 1: down               about 3m      app11, after 22m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
           db/kafka             2 of 3                     about 7m      data1, after 21m
-          db/postgres          2 of 3                     about 7m      data4, after 22m
-          ml/train             3 of 4                     about 22m     gpu1, after 30m
-          shop/web             18 to 23 of 24, likely 20  less than 1m  app19, after 24m
+          db/postgres          2 of 3                     about 7m      data4, after 27m
+          ml/train             3 of 4                     about 22m     gpu1, after 31m
+          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 22m
           pods on 37 nodes stop, and start again on other nodes
           the API server on 3 nodes may stop and start again
 
         extras: kup moves etcd's leader, patches `--etcd-servers`, stops static pods before a new kubelet, ends old API servers, starts test pods
           the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them
 
-        duration: about 52m (between 41m and 3h30m)
-          42m of work (25m of it waiting for pods), 10m of soak time
-          stages: control_plane about 11m; workers about 42m
+        duration: about 54m (between 42m and 3h30m)
+          44m of work (26m of it waiting for pods), 10m of soak time
+          stages: control_plane about 11m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 
         way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
