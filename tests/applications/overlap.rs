@@ -179,7 +179,7 @@ async fn one_pod_that_never_starts_stops_the_run_before_a_second_batch() {
 #[tokio::test(start_paused = true)]
 async fn a_run_that_is_killed_while_two_nodes_are_open_continues() {
     for changes in 1.. {
-        let trial = plan(&cluster(&[("slow-w1", "3s")], &[])).await;
+        let trial = plan(&cluster(&[("slow-w1", "3s")], &[]).replace("8m", "90s")).await;
         let most = trial.follow(|world| WORKERS.into_iter().filter(|node| is_cordoned(world, node)).count());
         if !trial.is_killed_after(3 * changes).await {
             return;
