@@ -19,6 +19,10 @@ const WITH_A_SINGLE_POD: &str = r#"workload = [
 ]
 "#;
 
+/// The options that a forgetful operator can have at the start, or add later.
+pub(super) const OPTIONS: [&str; 2] =
+    ["--with std/load-balancer --set 'lb_leave=lbctl disable' --set 'lb_join=lbctl enable'", "--without w3"];
+
 /// The faults of a bad night. Each stops an upgrade after its point of no return.
 const OF_A_BAD_NIGHT: [u8; 10] = [23, 23, 23, 25, 29, 52, 52, 52, 56, 68];
 
@@ -54,6 +58,8 @@ pub(super) enum Night {
     Bad,
     /// An upgrade of any kind and size stops. The operator is tired: it repeats its command, works by hand, and does not always repair.
     Tired,
+    /// A run has options that protect the cluster. The operator repeats its command, but never with the same options.
+    Forgetful,
 }
 
 /// The version that the kubelets of some nodes have after a run.
@@ -68,6 +74,8 @@ pub(super) struct Case {
     pub(super) shape: String,
     /// The playbook with its parameters.
     pub(super) playbook: String,
+    /// The options of the first command that the operator can forget.
+    pub(super) options: Vec<String>,
     pub(super) faults: Vec<Fault>,
     pub(super) servers: Vec<String>,
     pub(super) workers: Vec<String>,
@@ -97,6 +105,7 @@ impl Case {
             Night::Usual => Case::usual(seed, dice),
             Night::Bad => Case::bad(seed, dice),
             Night::Tired => Case::tired(seed, dice),
+            Night::Forgetful => Case::forgetful(seed, dice),
         }
     }
 
@@ -124,7 +133,7 @@ impl Case {
         let servers = names("cp", servers);
         let workers = names("w", workers);
         let faults = (0..dice.usize(1..=2)).map(|_| choose_fault(&servers, &workers, dice)).collect();
-        Case { night: Night::Usual, shape, playbook, faults, servers, workers, seed }
+        Case { night: Night::Usual, shape, playbook, options: vec![], faults, servers, workers, seed }
     }
 
     fn bad(seed: u64, dice: &mut Rng) -> Case {
@@ -140,7 +149,7 @@ impl Case {
         let code = OF_A_BAD_NIGHT[dice.usize(..OF_A_BAD_NIGHT.len())];
         let nodes = if servers.len() > 1 && code != 29 && dice.bool() { &servers } else { &workers };
         let faults = vec![Fault { code, node: nodes[dice.usize(..nodes.len())].clone() }];
-        Case { night: Night::Bad, shape, playbook, faults, servers, workers, seed }
+        Case { night: Night::Bad, shape, playbook, options: vec![], faults, servers, workers, seed }
     }
 
     fn tired(seed: u64, dice: &mut Rng) -> Case {
@@ -165,7 +174,27 @@ impl Case {
         let is_on_server = workers.is_empty() || OF_SERVERS.contains(&code) || dice.u8(..3) == 0;
         let nodes = if is_on_server { &servers } else { &workers };
         let faults = vec![Fault { code, node: nodes[dice.usize(..nodes.len())].clone() }];
-        Case { night: Night::Tired, shape, playbook, faults, servers, workers, seed }
+        Case { night: Night::Tired, shape, playbook, options: vec![], faults, servers, workers, seed }
+    }
+
+    fn forgetful(seed: u64, dice: &mut Rng) -> Case {
+        let upgrade = format!("kubeadm-minor --set target={NEW}");
+        let (playbook, approval, code) = match dice.u8(..4) {
+            0 => ("node-reboot --set always=true".to_string(), None, 69),
+            1 => (upgrade, Some("--set way_back=10m"), 23),
+            2 => (upgrade, Some("--set canary_question=Healthy"), 23),
+            _ => (upgrade, None, 23),
+        };
+        let chosen = OPTIONS.into_iter().chain(["--set job_wait=2h"]).filter(|_| dice.bool());
+        let options = chosen.chain(approval).map(str::to_string).collect();
+        let shape = format!(
+            "version = \"{OLD}\"\ncontrol_plane = 1\npool = [{{ name = \"w\", count = 3 }}]\n\
+             workload = [{{ name = \"web\", namespace = \"shop\", replicas = 3, startup = \"10s\" }}]\n"
+        );
+
+        let (servers, workers) = (names("cp", 1), names("w", 3));
+        let faults = vec![Fault { code, node: workers[dice.usize(..2)].clone() }];
+        Case { night: Night::Forgetful, shape, playbook, options, faults, servers, workers, seed }
     }
 
     /// Returns all nodes.
@@ -198,7 +227,8 @@ impl Case {
     pub(super) fn first_command(&self) -> String {
         let faults: String =
             self.faults.iter().map(|Fault { code, node }| format!(" --fault F{code:02}@{node}")).collect();
-        format!("kup run std/{} --sim shape.toml --seed {}{faults}", self.playbook, self.seed % 8)
+        let options: String = self.options.iter().map(|option| format!(" {option}")).collect();
+        format!("kup run std/{}{options} --sim shape.toml --seed {}{faults}", self.playbook, self.seed % 8)
     }
 }
 

@@ -43,11 +43,15 @@ impl PasswordSource for Nobody {
     }
 }
 
+pub(super) fn context(kup: &Kup) -> Context {
+    let global = GlobalOptions { state_dir: Some(kup.state()), ..GlobalOptions::default() };
+    Context { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) }
+}
+
 /// Looks at the cluster of its first run. The operator has `repaired` some nodes, and kup need not undo that. The last run has
 /// promised to reach the `goal`.
 pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Option<&Goal>) -> End {
-    let global = GlobalOptions { state_dir: Some(kup.state()), ..GlobalOptions::default() };
-    let cx = Context { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) };
+    let cx = context(kup);
     let args = RunOptions { sim: Some(format!("run:{first_run}")), ..RunOptions::default() };
     let environment = Environment::new(&cx, &args).unwrap();
     let simulation = environment.simulation().unwrap();

@@ -93,7 +93,7 @@ impl Operator {
     }
 
     /// Returns whether a command of the operator has had this text.
-    fn has_entered(&self, text: &str) -> bool {
+    pub(super) fn has_entered(&self, text: &str) -> bool {
         let mut first_lines = self.story.iter().filter_map(|part| part.lines().next());
         first_lines.any(|line| line.starts_with("$ ") && line.contains(text))
     }

@@ -5,8 +5,10 @@
 //! repair the culprit before. Sometimes kup is killed, or the operator aborts the run, or starts again without its journal.
 
 mod case;
+mod decisions;
 mod end;
 mod judge;
+mod repeat;
 mod screen;
 
 use std::collections::BTreeMap;
@@ -16,6 +18,7 @@ use std::sync::Mutex;
 use fastrand::Rng;
 
 use self::case::{Case, Goal, NEW, Night, OLD};
+use self::decisions::Decisions;
 use self::screen::Screen;
 use crate::support::{Kup, by_hand, side_by_side, tier};
 
@@ -47,17 +50,27 @@ enum Idea {
     Wait,
     /// It enters the first printed command without a repair.
     NoRepair,
+    /// It repeats its command with an option dropped, added or changed.
+    Vary,
+    /// It does the same after a colleague has paused the run.
+    VaryInPause,
+    /// It excludes the broken node.
+    Exclude,
 }
 
 /// Returns the ideas among which the dice choose.
 fn ideas(night: Night) -> [Idea; 10] {
-    use Idea::{Abort, Accept, Again, ByHand, Continue, GoBack, LoseJournal, NoRepair, Other, Wait};
+    use Idea::{
+        Abort, Accept, Again, ByHand, Continue, Exclude, GoBack, LoseJournal, NoRepair, Other, Vary,
+        VaryInPause, Wait,
+    };
     match night {
         Night::Usual => {
             [Continue, Continue, Continue, Continue, Abort, LoseJournal, Accept, Other, Other, Other]
         }
         Night::Bad => [Continue, Abort, Abort, Abort, LoseJournal, GoBack, GoBack, Other, Other, Other],
         Night::Tired => [Continue, Again, Again, Again, ByHand, ByHand, Wait, NoRepair, NoRepair, Other],
+        Night::Forgetful => [Continue, Exclude, Vary, Vary, Vary, Vary, Vary, Vary, VaryInPause, VaryInPause],
     }
 }
 
@@ -77,6 +90,9 @@ struct Operator {
     /// All commands and screens, for the report of a failure.
     story: Vec<String>,
     commands: usize,
+    /// The options with which the operator has last repeated its command.
+    options: Vec<String>,
+    decisions: Decisions,
     /// The runs in the order of their starts.
     runs: Vec<String>,
     /// The runs that stand for the commands of the operator on nodes.
@@ -101,6 +117,8 @@ impl Operator {
         let visits = BTreeMap::new();
         Operator {
             kup,
+            options: case.options.clone(),
+            decisions: Decisions::default(),
             case,
             dice,
             story,
@@ -196,10 +214,20 @@ impl Operator {
             return Err(format!("{whose} command is refused with exit code {}", ran.code));
         }
 
+        if self.case.night == Night::Forgetful {
+            if !is_blocked {
+                self.decisions.add(&words);
+            }
+            self.decisions.judge(&ran.stdout)?;
+        }
+
         let run = match verb {
-            // The same command continues an open upgrade.
+            // The same command continues an open run, unless a person has paused it.
             "run" => self.new_run(&choice.command).or_else(|| {
-                let is_continued = |run: &&String| ran.stderr.contains(&format!("has started run {run}"));
+                let is_continued = |run: &&String| {
+                    let signs = ["is still open, so kup continues it", "is paused: "];
+                    signs.iter().any(|sign| ran.stderr.contains(&format!("run {run} {sign}")))
+                };
                 self.runs.iter().find(is_continued).filter(|_| !is_blocked).cloned()
             }),
             _ => words.iter().find(|word| self.runs.contains(word)).cloned(),
@@ -211,6 +239,10 @@ impl Operator {
             }
             _ => Screen::after(&self.kup, ran, run),
         };
+        if choice.is_printed && screen.protects_an_open_run() {
+            return Err("a printed command is refused because of an open run".to_string());
+        }
+        self.decisions.awaits_approval |= screen.next().iter().any(|next| next.starts_with("kup approve"));
         self.judge_stop(&screen)?;
         Ok(screen)
     }
@@ -256,6 +288,10 @@ impl Operator {
     /// Sometimes lets the last command end as if kup was killed. The journal had `lines` before this command. The next command
     /// builds the cluster from the journal, so the later changes have never happened.
     fn maybe_kill(&mut self, screen: Screen, lines: usize) -> Screen {
+        // The judge of the decisions reads the step lines, which a kill cannot take back.
+        if self.case.night == Night::Forgetful {
+            return screen;
+        }
         let Some(run) = screen.run.clone() else { return screen };
         let journal = self.journal(&run);
         let records: Vec<&str> = journal.split_inclusive('\n').collect();
@@ -329,6 +365,23 @@ impl Operator {
                 let command = format!("kup run std/{} --sim run:{}", self.case.playbook, self.runs[0]);
                 return Ok(Some(Choice { name: "same command", command, is_printed: false }));
             }
+            // A run for the excluded nodes has its own command, which `--without` would contradict.
+            idea @ (Idea::Vary | Idea::VaryInPause)
+                if screen.state() == "paused" && !self.has_entered("--only") =>
+            {
+                if self.dice.bool() {
+                    self.repair(screen);
+                }
+                if matches!(idea, Idea::VaryInPause) {
+                    self.pause(&run);
+                }
+                return Ok(Some(self.vary_command()));
+            }
+            Idea::Exclude => {
+                if let Some(command) = next.iter().find(|next| name_of(next) == "leave out") {
+                    return printed("leave out", command);
+                }
+            }
             Idea::ByHand if screen.state() == "paused" => self.change_a_worker(screen),
             Idea::Wait if screen.state() == "paused" => self.work_by_hand("cp1", &["sleep 72h".to_string()]),
             Idea::NoRepair => return printed("first command, no repair", first),
@@ -360,6 +413,9 @@ impl Operator {
 
     /// Decides what to do if a check has refused a new run.
     fn choose_after_block(&mut self, screen: &Screen, command: &str) -> Result<Option<Choice>, Wrong> {
+        if screen.protects_an_open_run() {
+            return self.choose_after_protection(screen).map(Some);
+        }
         let proposed =
             screen.next().into_iter().find(|next| next.starts_with("kup run ")).or(screen.acceptance());
         if let Some(command) = proposed.filter(|_| self.commands <= CURIOSITY && self.dice.bool()) {
@@ -371,7 +427,7 @@ impl Operator {
         }
 
         if self.visits.insert(screen.identity(), 1).is_some() {
-            let Some(command) = screen.run_in_hint() else {
+            let Some(command) = screen.in_hint("kup run ") else {
                 return Err("the same check blocks the run after the repair of what it names".to_string());
             };
             return Ok(Some(Choice { name: name_of(&command), command, is_printed: true }));
@@ -521,12 +577,17 @@ fn a_tired_operator_repeats_commands_and_works_by_hand() {
 }
 
 #[test]
+fn a_repeated_command_with_other_options_loses_no_decision() {
+    try_seeds(Night::Forgetful, &tier::seeds(3));
+}
+
+#[test]
 fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
     let seeds = [
-        1057, 1108, 1232, 1324, 1364, 1595, 1787, 2672, 2853, 2927, 3085, 3525, 3533, 5031, 6481, 6925, 7442,
-        7544, 8800, 10441, 10465, 10604, 11822, 18357,
+        540, 956, 1057, 1103, 1108, 1232, 1324, 1364, 1595, 1787, 2237, 2672, 2853, 2927, 3085, 3525, 3533,
+        5031, 6481, 6925, 7442, 7544, 8800, 10441, 10465, 10604, 11822, 18357,
     ];
     try_seeds(Night::Usual, &tier::sample(seeds, 3));
-    try_seeds(Night::Bad, &[215]);
+    try_seeds(Night::Bad, &tier::sample([215, 437], 1));
     try_seeds(Night::Tired, &[307]);
 }

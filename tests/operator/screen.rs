@@ -38,10 +38,10 @@ impl Screen {
         self.text.lines().filter_map(|line| line.strip_prefix("next: ")).map(str::to_string).collect()
     }
 
-    /// Returns the first new run that a hint proposes.
-    pub(super) fn run_in_hint(&self) -> Option<String> {
+    /// Returns the first command in a hint that begins with `start`.
+    pub(super) fn in_hint(&self, start: &str) -> Option<String> {
         let hints = self.text.lines().filter(|line| line.starts_with("hint: "));
-        hints.flat_map(|line| line.split('`')).find(|part| part.starts_with("kup run ")).map(str::to_string)
+        hints.flat_map(|line| line.split('`')).find(|part| part.starts_with(start)).map(str::to_string)
     }
 
     /// Returns the command that accepts all findings, with a reason.
@@ -57,6 +57,11 @@ impl Screen {
     /// Returns whether the run is done or was rolled back.
     pub(super) fn is_over(&self) -> bool {
         matches!(self.state(), "done" | "compensated")
+    }
+
+    /// Returns whether kup has refused a new run, because an open one would lose something.
+    pub(super) fn protects_an_open_run(&self) -> bool {
+        self.run.is_none() && self.text.contains("a new run would override")
     }
 
     pub(super) fn is_interrupted(&self) -> bool {
