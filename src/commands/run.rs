@@ -65,7 +65,14 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
     };
     let exit = match found {
         Some((saved, changes)) => open_run::continue_run(cli, command, key.as_ref(), saved, changes)?,
-        None => begin(cli, command, &request, key.as_ref())?,
+        None => {
+            if key.is_some()
+                && let Some(saved) = operations::run::open_run::find(&cli.context, &request.args).first()
+            {
+                open_run::keep_options(cli, saved, &mut request)?;
+            }
+            begin(cli, command, &request, key.as_ref())?
+        }
     };
     match &key {
         Some(key) if command.stay => stay_until_end(cli, key, exit),

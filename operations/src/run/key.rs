@@ -201,7 +201,9 @@ impl RunKey {
         let before = asked(&saved.folder).map_err(failed)?;
         let is_open = final_exit(saved).is_none();
         let Some(mut difference) = self.asked.difference(&before) else {
-            save_run_options(&saved.folder, &request.args);
+            if open_run::kept_options(saved, request).is_none() {
+                save_run_options(&saved.folder, &request.args);
+            }
             // The first command always fits, even if a newer kup reads the playbook differently.
             let has_new_settings = is_open && saved.scheduler().plan().params != saved.plan().params;
             return Ok(if has_new_settings {

@@ -212,6 +212,25 @@ fn an_added_extension_runs_in_a_new_run_that_keeps_the_omitted_options() {
 }
 
 #[test]
+fn a_run_with_another_key_keeps_the_omitted_options() {
+    let open = OpenRun::start(RUN, "--with lb.kup --set word=bye --key dev-1");
+    open.repair("w2");
+
+    open.repeat(RUN, "--key dev-2").exits(0).prints("echo leave w3").prints("echo bye w3");
+    open.repeat(RUN, "--key dev-2").exits(0).says("has already ended");
+}
+
+#[test]
+fn the_proposed_new_run_works_after_the_abort_of_a_rollback_window() {
+    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --way-back 10m --with lb.kup");
+    let refused = open.refuses(UPGRADE, "--way-back 1h").says("gives up the rollback window");
+
+    open.kup.enter(&format!("{} --yes", hinted(&refused, "abort"))).exits(0);
+    let again = refused.stderr.rsplit('`').find_map(|part| part.strip_prefix("kup ")).unwrap();
+    open.kup.enter(&format!("{again} --yes")).exits(0).prints("echo leave w1");
+}
+
+#[test]
 fn an_added_shipped_extension_runs_too() {
     let open = OpenRun::start(UPGRADE, "--sim 1+2@v1.36.8 --fault F23@w1");
     open.enter("runs repair w1 RUN").exits(0);
