@@ -197,12 +197,14 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
 pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
     let console = cli.console;
     let is_paused = is_paused_on_request(saved);
+    let mut scheduler = saved.scheduler().clone();
     if !is_paused {
         console.note(&format!("run {} is open, and this command would continue it", saved.id()));
-        print_changes(cli, saved, changes)?;
+        for step in print_changes(cli, saved, changes)? {
+            scheduler.handle(saved.now(false), Input::WorkUndone { step, now: String::new() });
+        }
     }
 
-    let mut scheduler = saved.scheduler().clone();
     if let Some(settings) = &changes.settings {
         scheduler.handle(saved.now(false), Input::ChangeSettings(settings.clone()));
     }
@@ -212,7 +214,7 @@ pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: 
     let excluded = [saved.left_out(), changes.without.clone()].concat();
     let mut lanes: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
     for id in plan.ids() {
-        let is_left = saved.scheduler().may_still_start(id)
+        let is_left = scheduler.may_still_start(id)
             || matches!(saved.state().step(id).state, StepState::Running { .. });
         let is_skipped = saved.scheduler().is_to_be_skipped(id)
             || plan.nodes_of(id).any(|node| excluded.iter().any(|name| name == node));

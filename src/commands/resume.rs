@@ -1,6 +1,7 @@
 //! `kup resume [RUN]` and `takeover`: continue a run from its journal.
 
 use engine::event::Outcome;
+use engine::plan::StepId;
 use engine::problem::Accepted;
 use engine::scheduler::Input;
 use operations::identity::whoami;
@@ -89,8 +90,8 @@ pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &Changes, yes: bool
     cli.console.confirm(yes, &format!("Continue {}?", saved.in_question()))
 }
 
-/// Prints what a run waits for, and what will differ from its plan.
-pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<()> {
+/// Prints what a run waits for, and what will differ from its plan. Returns the steps that a person has undone.
+pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<Vec<StepId>> {
     let console = cli.console;
     print_what_follows(console, saved);
     for note in &changes.notes {
@@ -105,7 +106,7 @@ pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> 
     report_changed_playbook(cli, saved);
     let shown = downgrades::print(cli, saved, &changes.without);
     // An accepted finding may let the version check pass.
-    if changes.accepts_finding { Ok(()) } else { shown }
+    if changes.accepts_finding { Ok(shown.unwrap_or_default()) } else { shown }
 }
 
 /// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock

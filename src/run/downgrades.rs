@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::plan::StepId;
 use engine::problem::Remedy;
 use engine::scheduler::StepState;
 use operations::record::proposal::Proposal;
@@ -12,12 +13,14 @@ use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
 
-/// Prints the downgrades, except on the nodes in `without`. Fails if the run would only repeat its failed `check versions`.
-pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<()> {
+/// Prints the downgrades, except on the nodes in `without`, and returns the undone steps. Fails if the run would only repeat
+/// its failed `check versions`.
+pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<Vec<StepId>> {
     let found = preview(&cli.context, saved).unwrap_or_else(|error| {
         cli.console.note(&one_line(&format!("kup cannot look for downgrades yet: {}", error.message)));
         Vec::new()
     });
+    let undone = found.iter().map(|downgrade| downgrade.step).collect();
 
     // A run cannot repeat a step that had no work, because its plan has no drain for it.
     let mut places: BTreeMap<(Option<&str>, bool), BTreeSet<String>> = BTreeMap::new();
@@ -51,7 +54,7 @@ pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<
             cli.console.say(&keep);
         }
     }
-    Ok(())
+    Ok(undone)
 }
 
 /// Says how to leave a node as it is, if the run can do without it.

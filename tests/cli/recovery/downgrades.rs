@@ -67,7 +67,7 @@ fn a_deliberate_downgrade_can_stay() {
     let paused = Paused::at_w2("--fault F23@w2");
     paused.downgrade_package("w1", "kubelet");
     let offer = format!("`kup resume {} --without w1`", paused.run);
-    paused.enter(&format!("{UPGRADE} --sim run:RUN --dry-run")).says(&offer);
+    paused.enter(&format!("{UPGRADE} --sim run:RUN --dry-run")).says(&offer).prints("install kubelet");
 
     let resumed = paused.enter("resume RUN --without w1 --yes --json").exits(0);
     assert!(!changes(&resumed).iter().any(|change| change.ends_with(" on w1")));
