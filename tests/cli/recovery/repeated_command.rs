@@ -296,6 +296,16 @@ fn a_skipped_change_stops_a_new_run_and_stays_skipped() {
 }
 
 #[test]
+fn a_renamed_playbook_does_not_bypass_a_pending_approval() {
+    let open = OpenRun::start(RUN, "--with ask.kup");
+    fs::rename(open.kup.path("app.kup"), open.kup.path("copy.kup")).unwrap();
+    open.refuses("run copy.kup", "").says("its pending approval");
+
+    open.add_comment("copy.kup");
+    open.refuses("run copy.kup", "").says("its pending approval");
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]

@@ -100,7 +100,8 @@ pub async fn check_new_plan(
         }
         // Any other playbook can be a repair.
         let is_same_playbook = has_playbook_of(&saved.folder, args);
-        if is_same_playbook || (is_upgrade(saved.plan()) && is_upgrade(&planned.plan)) {
+        let is_copy = saved.plan().title == planned.plan.title;
+        if is_same_playbook || is_copy || (is_upgrade(saved.plan()) && is_upgrade(&planned.plan)) {
             must_not_override(cx, &saved, args, key, &planned.plan)?;
         }
         if !is_same_playbook || !key.is_empty() {
