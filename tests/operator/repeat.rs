@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::case::OPTIONS;
 use super::screen::Screen;
-use super::{Choice, Operator, Wrong, end};
+use super::{Choice, Operator, Wrong, end, name_of};
 
 impl Operator {
     /// Returns the last `kup run` with one difference.
@@ -52,8 +52,12 @@ impl Operator {
         self.decisions.is_paused = true;
     }
 
-    /// Follows one of the two ways that kup prints when it protects an open run.
+    /// Follows one of the ways that kup prints when it protects an open run.
     pub(super) fn choose_after_protection(&mut self, screen: &Screen) -> Result<Choice, Wrong> {
+        if let Some(command) = screen.in_hint("kup rollback ") {
+            return Ok(Choice { name: name_of(&command), command, is_printed: true });
+        }
+
         let hint = |name, start| {
             let command = screen.in_hint(start).ok_or(format!("the refusal has no `{start}`"))?;
             Ok::<Choice, Wrong>(Choice { name, command, is_printed: true })

@@ -306,6 +306,23 @@ fn a_renamed_playbook_does_not_bypass_a_pending_approval() {
 }
 
 #[test]
+fn a_failed_rollback_stops_a_new_run_until_it_is_finished() {
+    let playbook = APP.replace("echo undo", "test -e /tmp/ready");
+    let kup = Kup::new().with("shape.toml", SHAPE).with("app.kup", playbook);
+    kup.run("run app.kup --sim shape.toml --yes").exits(3);
+    let open = OpenRun { run: run_id(&kup), kup };
+    open.enter("rollback RUN --yes").exits(6);
+
+    let refused = open.repeat(RUN, "").exits(4).says("its pending rollback");
+    assert!(!refused.stderr.contains("kup abort"), "{}", refused.stderr);
+
+    open.repair("w1");
+    open.repair("w2");
+    open.kup.enter(&format!("{} --yes", hinted(&refused, "rollback"))).exits(0);
+    open.repeat(RUN, "").exits(0);
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]

@@ -10,7 +10,7 @@ use dsl::program::Kind;
 use engine::claim::Name;
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, StepId};
-use engine::stop::StopCause;
+use engine::stop::{StopAction, StopCause};
 use runtime::failed_read::OrLog;
 use runtime::real::{self, SshOptions};
 
@@ -25,10 +25,12 @@ use crate::record::later_runs::{Direction, LaterRuns, counts};
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
 use crate::run::cluster_notes;
+use crate::run::decision::is_idle;
 
 /// Returns the open runs of a command's playbook on its cluster, the newest first.
 pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     let mut runs = unfinished(cx, args);
+    runs.retain(|saved| saved.state().can_go_forward());
     // `kup upgrade` chooses its playbook itself.
     let is_any_upgrade = args.file.is_none() || args.upgrade.is_some();
     runs.retain(|saved| has_playbook_of(&saved.folder, args) || (is_any_upgrade && is_upgrade(saved.plan())));
@@ -59,6 +61,17 @@ pub fn is_paused_on_request(saved: &RunRecord) -> bool {
     is_requested && saved.state().stops.is_paused_by_person()
 }
 
+/// Returns whether `kup rollback`, rather than `on failure`, has started the rollback of a whole run.
+fn is_rolling_back_on_request(saved: &RunRecord) -> bool {
+    saved.state().rollback_started
+        && saved.recorded.events.iter().any(|(_, event)| {
+            matches!(
+                event,
+                Event::Stopping { then: Some(StopAction::Rollback), cause: Some(StopCause::Person), .. }
+            )
+        })
+}
+
 /// Returns the command that aborts a run to make room for a new one.
 pub fn abort_command(saved: &RunRecord) -> String {
     saved.options.complete(&format!("kup abort {} --why 'a new plan'", saved.id()))
@@ -74,7 +87,9 @@ fn unfinished(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
 
     let mut runs = open_runs::not_over(cx, simulation.as_deref(), None);
     // The cluster lock protects a run that is executing.
-    runs.retain(|saved| saved.state().can_go_forward() && (saved.is_stopped() || !saved.is_alive()));
+    runs.retain(|saved| {
+        is_idle(saved) && (saved.state().can_go_forward() || is_rolling_back_on_request(saved))
+    });
     runs.retain(|saved| !changed_nodes(saved.plan()).is_empty());
     runs
 }

@@ -127,16 +127,17 @@ fn must_not_override(
     key: &str,
     plan: &Plan,
 ) -> Result<()> {
+    let state = saved.state();
     let changed = changed_nodes(plan);
     let mut lost = Vec::new();
     if has_rollback_window(saved) {
         lost.push("its rollback window".to_string());
     }
     if !changed.is_disjoint(&changed_nodes(saved.plan())) {
-        if !saved.state().open_approvals.is_empty() {
+        if !state.open_approvals.is_empty() {
             lost.push("its pending approval".to_string());
         }
-        if saved.awaited_rollback().is_some() {
+        if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
             lost.push("its pending rollback".to_string());
         }
         if is_paused_on_request(saved) {
@@ -165,6 +166,14 @@ fn must_not_override(
         return Ok(());
     }
 
+    let message =
+        format!("run {} is still open, and a new run would override {}", saved.id(), lost.join(" and "));
+    let error = Error::new(Exit::Blocked, message);
+    // A rollback cannot be aborted.
+    if state.rollback_started {
+        return Err(error.hint(format!("finish the rollback first: `{}`", saved.command("rollback"))));
+    }
+
     let mut again = args.clone();
     again.without.extend(excluded);
     let mut cost = "";
@@ -173,9 +182,7 @@ fn must_not_override(
         again.set_value("way_back", "0s");
         cost = "; this gives up the rollback window";
     }
-    let message =
-        format!("run {} is still open, and a new run would override {}", saved.id(), lost.join(" and "));
-    Err(Error::new(Exit::Blocked, message)
+    Err(error
         .hint(format!("continue it: `{}`", saved.command("resume")))
         .hint(format!("or abort it: `{}`", abort_command(saved)))
         .hint(format!("then start again: `{}{key}`{cost}", again.command("run", &cx.global))))
