@@ -323,6 +323,22 @@ fn a_failed_rollback_stops_a_new_run_until_it_is_finished() {
 }
 
 #[test]
+fn a_pause_after_a_failure_or_a_node_rollback_stops_the_retries() {
+    for rolls_back in [false, true] {
+        let open = OpenRun::start(RUN, "");
+        if rolls_back {
+            open.enter("rollback --node w2 --yes").exits(0);
+        }
+        open.enter("pause --why incident").exits(0);
+        open.enter("pause").exits(2);
+        open.repair("w2");
+
+        open.repeat(RUN, "").exits(3).says("incident");
+        open.enter("resume RUN --yes").exits(0);
+    }
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]
