@@ -37,6 +37,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         ));
         open_run::keep_options(cli, saved, &mut request)?;
     }
+    let continues = open.as_ref().map(|(saved, _)| saved.id());
     let args = &request.args;
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;
@@ -66,10 +67,15 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
             findings.print_summary(&entered, if planned.plan.has_work() { ROWS } else { usize::MAX });
         } else if form.markdown {
             findings.print(&entered);
+            if let Some(run) = continues {
+                console.result(&format!(
+                    "> Run {run} is open. Without `--plan`, kup continues it instead of this plan.\n"
+                ));
+            }
             console.result(&findings.view().change_request(&form.people()));
         } else if console.style == Style::Json {
             findings.print(&entered);
-            console.result(&plan_line(&planned, &request.sources, &findings.verdict));
+            console.result(&plan_line(&planned, &request.sources, &findings.verdict, continues));
         } else {
             if console.style != Style::Human {
                 console.result(&planned.cluster_line());

@@ -45,6 +45,9 @@ pub(super) fn plain(value: &Value) -> serde_json::Value {
 /// A plan, as printed by `kup plan --json`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct PlanLine {
+    /// The open run that the command would continue instead of this plan.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    continues: Option<String>,
     title: String,
     cluster: ClusterName,
     hash: String,
@@ -242,7 +245,12 @@ struct StepLine {
 }
 
 /// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
-pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict) -> String {
+pub(crate) fn plan_line(
+    planned: &Planned,
+    sources: &Sources,
+    verdict: &Verdict,
+    continues: Option<&str>,
+) -> String {
     let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
 
     let mut allowed = Vec::new();
@@ -259,6 +267,7 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
     }
 
     let fields = PlanLine {
+        continues: continues.map(str::to_string),
         title: plan.title.clone(),
         cluster: planned.cluster.clone(),
         hash: planned.hash().to_string(),

@@ -339,6 +339,17 @@ fn a_pause_after_a_failure_or_a_node_rollback_stops_the_retries() {
 }
 
 #[test]
+fn each_plan_format_mentions_the_run_that_would_continue() {
+    let open = OpenRun::start(RUN, "");
+    let plan = |format: &str| open.enter(&format!("plan app.kup --sim run:RUN {format}"));
+
+    let lines = plan("--json").json();
+    assert!(lines.iter().any(|line| line["continues"] == open.run.as_str()), "{lines:?}");
+    plan("--markdown").prints(&format!("Run {} is open", open.run));
+    plan("--diff").says("would continue it");
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]
