@@ -109,9 +109,23 @@ pub(super) fn continue_run(
     let console = cli.console;
     let run = saved.id().to_string();
 
+    // The repeated command has the same `--accept`, so record only what is new.
+    let mut accepted = accept::read(&command.args.accept, &command.args.why)?;
+    if key.is_none() || final_exit(&saved).is_none() {
+        accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
+    }
+    let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
+    accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
+    changes.accepts_finding = !accepted.is_empty();
+    for new in &accepted {
+        changes.notes.push(format!("accepted for the rest of the run: {}", new.finding));
+    }
+
+    // An answer from another process can continue this run, so the changes must be in its journal first.
+    let asks_early =
+        key.is_some() && !changes.is_empty() && (command.stay || cli.context.global.journal.is_some());
     if let Some(key) = key {
-        // An answer from another process can continue this run, so the changes must be in its journal first.
-        if !changes.is_empty() && (command.stay || cli.context.global.journal.is_some()) {
+        if asks_early {
             confirm(cli, &saved, &changes, command.yes)?;
             std::mem::take(&mut changes).record(&mut saved, "")?;
         }
@@ -134,23 +148,15 @@ pub(super) fn continue_run(
         return Ok(Exit::Paused);
     }
 
-    // The repeated command has the same `--accept`, so record only what is new.
-    let accepted = accept::read(&command.args.accept, &command.args.why)?;
-    let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
-    let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
-    accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
-    changes.accepts_finding = !accepted.is_empty();
-    for new in &accepted {
-        changes.notes.push(format!("accepted for the rest of the run: {}", new.finding));
-    }
-
     if key.is_none() {
         let abort = abort_command(&saved);
         console.note(&one_line(&format!(
             "run {run} is still open, so kup continues it; to plan again instead, first run `{abort}`"
         )));
     }
-    confirm(cli, &saved, &changes, command.yes)?;
+    if !asks_early {
+        confirm(cli, &saved, &changes, command.yes)?;
+    }
     let why = command.args.why.join("; ");
     changes.record(&mut saved, &why)?;
 

@@ -350,6 +350,23 @@ fn each_plan_format_mentions_the_run_that_would_continue() {
 }
 
 #[test]
+fn a_changed_command_that_stays_asks_once() {
+    let open = OpenRun::start(RUN, "--key dev-1");
+    // kup was killed just before the pause, so the command continues the run.
+    let journal = open.journal();
+    let killed: String =
+        journal.split_inclusive('\n').take_while(|line| !line.contains("run_paused")).collect();
+    fs::write(open.kup.state().join("runs").join(&open.run).join("journal.jsonl"), killed).unwrap();
+    let command = format!("kup {}", KEYED.replace("--yes", "--stay --set job_wait=2h"));
+    let Some(terminal) = Terminal::open(&open.kup, (200, 50), &command) else { return };
+
+    terminal.shows("Continue run");
+    terminal.types("y");
+    terminal.shows("kup waits for a command");
+    terminal.presses("C-c");
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]
