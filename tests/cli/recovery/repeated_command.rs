@@ -367,6 +367,15 @@ fn a_changed_command_that_stays_asks_once() {
 }
 
 #[test]
+fn an_accepted_finding_holds_when_the_command_omits_it() {
+    let open = OpenRun::start(UPGRADE, "--with probe.kup --fault F14@w2 --accept disk-space@w2 --why later");
+    open.repair("w3");
+
+    open.repeat(UPGRADE, "").exits(0).says("so kup continues it");
+    open.enter("status RUN").prints("accepted: disk-space@w2 by ");
+}
+
+#[test]
 fn checks_and_backups_always_start_anew() {
     for (playbook, options) in
         [("std/etcd-backup", "--fault F56@cp1"), ("std/validate", "--set target=v1.37.3")]
