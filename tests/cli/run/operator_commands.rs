@@ -145,8 +145,9 @@ fn a_command_without_an_id_never_changes_an_earlier_run() {
 }
 
 #[test]
-fn a_run_that_is_not_running_cannot_be_paused() {
+fn a_run_cannot_be_paused_twice() {
     let kup = paused();
+    kup.run("pause").exits(0);
     kup.run("pause").exits(2).says("is not running");
 }
 
