@@ -71,11 +71,32 @@ pub struct Stops {
     pub rollback: Option<Stop>,
     /// The abort, until the run has ended.
     pub abort: Option<Stop>,
+    /// Whether `kup pause` has occurred since the run last continued.
+    is_pause_requested: bool,
+    /// Whether a node or a step is rolling back. This pauses and resumes the run, but only for the repair.
+    is_repairing: bool,
 }
 
 impl Stops {
     /// Applies an event.
     pub(crate) fn add(&mut self, event: &Event) {
+        let Stops { mut is_pause_requested, mut is_repairing, .. } = *self;
+        match event {
+            Event::NodeRollbackStarted { .. } | Event::StepRollbackStarted { .. } => is_repairing = true,
+            Event::RunFinished { .. } => is_repairing = false,
+            Event::Stopping { cause: Some(StopCause::Person), .. } if !is_repairing => {
+                is_pause_requested = true
+            }
+            Event::RunResumed { .. } if !is_repairing => is_pause_requested = false,
+            _ => {}
+        }
+
+        self.update_requests(event);
+        self.is_pause_requested = is_pause_requested;
+        self.is_repairing = is_repairing;
+    }
+
+    fn update_requests(&mut self, event: &Event) {
         match event {
             Event::Stopping { by, why, then: Some(then), cause: Some(cause) } => {
                 let stop = Stop { cause: *cause, by: by.clone(), why: why.clone() };
@@ -118,7 +139,15 @@ impl Stops {
 
     /// Returns whether a pause with this cause would change what the next process does.
     pub fn is_new_pause(&self, cause: StopCause) -> bool {
+        if cause == StopCause::Person && !self.is_repairing {
+            return !self.is_paused_on_request();
+        }
         self.pause.as_ref().is_none_or(|known| cause.rank() > known.cause.rank())
+    }
+
+    /// Returns whether `kup pause` has stopped the run, so that a repeated command must not continue it.
+    pub fn is_paused_on_request(&self) -> bool {
+        self.is_pause_requested && self.is_paused_by_person()
     }
 
     /// Returns whether a person has asked for the pause, so that only a person can end it.

@@ -14,7 +14,7 @@ use operations::record::state::waits_for_a_person;
 use operations::run::cluster_notes;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
 use operations::run::launch::{self, Claim};
-use operations::run::{open_run, released_pods};
+use operations::run::released_pods;
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -30,7 +30,8 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
 
     // A run continues when its command is repeated, so it can be paused without a process.
     if !saved.has_other_process() {
-        if !open_run::pause(&mut saved, by, why)? {
+        let only_awaits_approval = waits_for_a_person(&saved) && saved.state().stops.pause.is_none();
+        if only_awaits_approval || !saved.append_if_new(Input::Pause { cause, by, why })? {
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
         cli.console.say(&format!("run {} starts no new steps until a person continues it", saved.id()));

@@ -14,7 +14,7 @@ use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::decision::Changes;
 use operations::run::key::RunKey;
 use operations::run::launch::{self, Claim};
-use operations::run::open_run::{self, abort_command, is_paused_on_request};
+use operations::run::open_run::{self, abort_command};
 use operations::run::stay;
 use operations::wording::{count, first_of};
 use operations::{Exit, Result, one_line};
@@ -141,7 +141,7 @@ pub(super) fn continue_run(
     // Without `--stay`, the same command retries a failed step. But a script repeats it too, so it never ends a person's pause.
     let stays_paused = match key {
         Some(_) => waits_for_a_person(&saved) && (command.stay || saved.state().stops.is_paused_by_person()),
-        None => is_paused_on_request(&saved),
+        None => saved.state().stops.is_paused_on_request(),
     };
     if stays_paused {
         print_pause(cli, &saved, &changes);
@@ -202,7 +202,7 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
 /// Shows what a repeated command would do: its changes, and the rest of the stored plan.
 pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
     let console = cli.console;
-    let is_paused = is_paused_on_request(saved);
+    let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
     if !is_paused {
         console.note(&format!("run {} is open, and this command would continue it", saved.id()));

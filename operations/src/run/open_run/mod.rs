@@ -10,13 +10,13 @@ use dsl::program::Kind;
 use engine::claim::Name;
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, StepId};
-use engine::scheduler::Input;
 use engine::stop::{StopAction, StopCause};
 use runtime::failed_read::OrLog;
 use runtime::real::{self, SshOptions};
 
 pub use self::compare::compare;
 pub use self::new_run::{check_new_plan, kept_options};
+use crate::Context;
 use crate::environment::Environment;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
@@ -24,11 +24,8 @@ use crate::options::stored::{StoredOptions, has_playbook_of};
 use crate::record::later_runs::{Direction, LaterRuns, counts};
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
-use crate::record::state::waits_for_a_person;
 use crate::run::cluster_notes;
 use crate::run::decision::is_idle;
-use crate::wording::said_by;
-use crate::{Context, Result};
 
 /// Returns the open runs of a command's playbook on its cluster, the newest first.
 pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
@@ -46,49 +43,6 @@ pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     }
     runs.retain(|saved| !is_replaced(cx, saved));
     runs
-}
-
-/// Pauses an inactive run, so that a repeated command does not continue it. Returns whether this has an effect.
-pub fn pause(saved: &mut RunRecord, by: String, why: String) -> Result<bool> {
-    let cause = StopCause::Person;
-    // The run only waits for an approval, which no repeated command gives.
-    if waits_for_a_person(saved) && saved.state().stops.pause.is_none() {
-        return Ok(false);
-    }
-    if saved.append_if_new(Input::Pause { cause, by: by.clone(), why: why.clone() })? {
-        return Ok(true);
-    }
-
-    // After the rollback of a node or a step, the scheduler ignores the request as a duplicate.
-    let mut journal = saved.open_journal()?;
-    if !saved.is_paused() || is_paused_on_request(saved) {
-        return Ok(false);
-    }
-    let at = journal.last_at();
-    let reason = format!("interrupted by {}", said_by(&by, &why));
-    journal.append(&[
-        (at, Event::Stopping { by, why, then: Some(StopAction::Pause), cause: Some(cause) }),
-        (at, Event::RunPaused { reason }),
-        (at, Event::RunFinished { outcome: Outcome::Paused }),
-    ])?;
-    saved.read_again()?;
-    Ok(true)
-}
-
-/// Returns whether `kup pause` has stopped a run. The rollback of a node or a step also pauses it, but only for a repair.
-pub fn is_paused_on_request(saved: &RunRecord) -> bool {
-    let mut is_requested = false;
-    let mut is_rolling_back = false;
-    for (_, event) in &saved.recorded.events {
-        match event {
-            Event::NodeRollbackStarted { .. } | Event::StepRollbackStarted { .. } => is_rolling_back = true,
-            Event::RunFinished { .. } => is_rolling_back = false,
-            Event::Stopping { cause: Some(StopCause::Person), .. } if !is_rolling_back => is_requested = true,
-            Event::RunResumed { .. } if !is_rolling_back => is_requested = false,
-            _ => {}
-        }
-    }
-    is_requested && saved.state().stops.is_paused_by_person()
 }
 
 /// Returns whether `kup rollback`, rather than `on failure`, has started the rollback of a whole run.
@@ -163,7 +117,7 @@ fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
     if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
         return true;
     }
-    if !saved.state().open_approvals.is_empty() || is_paused_on_request(saved) {
+    if !saved.state().open_approvals.is_empty() || saved.state().stops.is_paused_on_request() {
         return false;
     }
 

@@ -4,9 +4,7 @@ use dsl::value::Type;
 use engine::plan::Plan;
 use runtime::failed_read::OrLog;
 
-use super::{
-    abort_command, changed_nodes, is_on_cluster, is_paused_on_request, is_replaced, is_upgrade, unfinished,
-};
+use super::{abort_command, changed_nodes, is_on_cluster, is_replaced, is_upgrade, unfinished};
 use crate::files::paths::absolute;
 use crate::options::RunOptions;
 use crate::options::stored::has_playbook_of;
@@ -140,7 +138,7 @@ fn must_not_override(
         if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
             lost.push("its pending rollback".to_string());
         }
-        if is_paused_on_request(saved) {
+        if saved.state().stops.is_paused_on_request() {
             lost.push("its pause".to_string());
         }
     }
