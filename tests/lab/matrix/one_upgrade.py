@@ -58,6 +58,29 @@ def install_by_hand(trial: Any, node: str, package: str) -> None:
     trial.cluster.on(node, f"apt-mark hold {package}")
 
 
+def downgraded_by_hand(trial: Any) -> None:
+    """during a pause, a finished worker is downgraded by hand; a repeated command waits, and the resume upgrades it again"""
+    cluster = trial.cluster
+    first, last = cluster.workers[0], cluster.workers[-1]
+    refuse_new_kubelet(trial, last)
+    expect_pause_at(trial, start_upgrade(trial), last)
+    run = trial.status()["run"]
+
+    old, new = (version.rsplit(".", 1)[0] for version in (trial.old, trial.new))
+    cluster.on(first, f"sed -i s/{new}/{old}/ /etc/apt/sources.list.d/kubernetes.list && apt-get update")
+    cluster.on(first, f"apt-get install -y --allow-downgrades --allow-change-held-packages 'kubelet={trial.old[1:]}-*'")
+    cluster.on(first, "apt-mark hold kubelet && systemctl daemon-reload && systemctl restart kubelet")
+    cluster.kubectl("wait", f"--for=jsonpath={{.status.nodeInfo.kubeletVersion}}={trial.old}", f"node/{first}", "--timeout=2m")
+
+    assert trial.kup("pause", "--why", "investigating") == 0, "the failed run cannot be paused"
+    trial.events.clear()
+    assert start_upgrade(trial) == PAUSED, "the repeated command has ended the pause"
+    assert not any(event.get("type") == "run_resumed" for event in trial.events), "the repeated command has resumed the run"
+
+    repair_and_resume(trial, last)
+    assert trial.status()["run"] == run, "another run has finished the upgrade"
+
+
 def old_proxy(trial: Any) -> None:
     """a person has upgraded a single node without kube-proxy, and `kup upgrade` does the rest without a drain"""
     cluster, node = trial.cluster, trial.cluster.planes[0]

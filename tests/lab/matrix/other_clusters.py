@@ -25,6 +25,7 @@ CLUSTERS = {
     "broken-failover": {"LAYOUT": "keepalived", "WORKERS": ""},
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
+    "downgraded-by-hand": {"CPS": "cp1", "WORKERS": "w1 w2"},
     "overlap": {"CPS": "cp1", "WORKERS": "w1 w2 w3"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     "audit-policy": {"WORKERS": ""},

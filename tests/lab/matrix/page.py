@@ -32,6 +32,7 @@ WAYS_OUT = {
     "bad-single-node": ("The new kubelet of a single node does not start.", "At the pause, it runs its old kubelet and its applications."),
     "same-command": ("A worker breaks, and a person enters the same command twice more.", "It continues the run, and the worker can still go back alone."),
     "begun-by-hand": ("A person has interrupted `kubeadm upgrade apply`.", "`kup upgrade` finishes the upgrade."),
+    "downgraded-by-hand": ("During `kup pause`, a finished worker is downgraded by hand.", "A repeated command leaves the run paused. `kup resume` upgrades the worker again."),
     "old-proxy": ("A person has upgraded all but kube-proxy.", "`kup upgrade` upgrades it, and drains no node."),
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),

@@ -24,7 +24,7 @@ from hidden_faults import hidden_faults, pull_ahead, rollout
 from leader_moves import leader_moves
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
-from one_upgrade import bad_single_node, begun_by_hand, old_proxy, same_command
+from one_upgrade import bad_single_node, begun_by_hand, downgraded_by_hand, old_proxy, same_command
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from overlap import overlap
 from own_steps import own_steps
@@ -284,7 +284,7 @@ ROWS = {
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands]
-    + [bad_single_node, same_command, begun_by_hand, old_proxy, overlap]
+    + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, overlap]
     + [hidden_faults, rollout, pull_ahead]
     + [calico_upgrade, calico_reboot, blocked_vxlan, bad_calico, audit_policy]
 }
