@@ -91,7 +91,7 @@ pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> 
     }
     let mut commands = by_own_state(cx, saved);
     if !saved.is_over() {
-        LaterRuns::of(cx, saved).correct(&mut commands);
+        LaterRuns::of(cx, saved).correct(cx, &mut commands);
     }
     commands
 }

@@ -16,6 +16,7 @@ use runtime::journal::RunDir;
 use serde::{Deserialize, Serialize};
 
 use crate::options::sim::first_run;
+use crate::options::stored::has_playbook_of;
 use crate::record::culprits::{downgraded_worker, replaced_node};
 use crate::record::proposal::Proposal;
 use crate::record::run_record::{RunRecord, millis};
@@ -181,6 +182,21 @@ impl<'r> LaterRuns<'r> {
         self.all.iter().find(|later| later.reached.as_ref().is_some_and(|reached| reached >= target))
     }
 
+    /// Returns the successor that has done this run's remaining work. A resume would repeat that work, without the
+    /// successor's extensions. Upgrades compare versions instead.
+    pub(crate) fn redone_by(&self, cx: &Context) -> Option<&ChangingRun> {
+        let saved = self.saved;
+        if self.all.is_empty() || saved.target().is_some() || !saved.state().can_go_forward() {
+            return None;
+        }
+
+        let other = successor(cx, saved)?;
+        if other.outcome() != Some(Outcome::Done) {
+            return None;
+        }
+        self.all.iter().find(|later| later.run == other.id())
+    }
+
     /// Returns the direction in which `kup resume` moves the run.
     pub fn own_direction(&self) -> Direction<'r> {
         match self.saved.scheduler().node_in_rollback() {
@@ -245,7 +261,7 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Removes the proposals that kup would refuse, and adds those that work.
-    pub(crate) fn correct(&self, commands: &mut Vec<Proposal>) {
+    pub(crate) fn correct(&self, cx: &Context, commands: &mut Vec<Proposal>) {
         if self.finished_by().is_some() {
             return commands.clear();
         }
@@ -270,7 +286,9 @@ impl<'r> LaterRuns<'r> {
             return;
         }
 
-        let Some(later) = self.overtaken_by(self.own_direction()) else { return };
+        let Some(later) = self.overtaken_by(self.own_direction()).or_else(|| self.redone_by(cx)) else {
+            return;
+        };
         commands.retain(|command| {
             let remedy = command.remedy();
             !matches!(
@@ -301,7 +319,7 @@ impl<'r> LaterRuns<'r> {
 
         let are_nodes = without.iter().all(|worker| saved.stored.inventory.nodes.contains_key(worker));
         let helps = self.overtaken_by(Direction::Forward(&without)).is_none();
-        if !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
+        if without.is_empty() || !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
             return None;
         }
         let resume = Remedy::Resume { set: Values::new(), without, accept: Vec::new() };
@@ -324,6 +342,35 @@ impl<'r> LaterRuns<'r> {
         let word = |later| if Some(later) == by { "overtaken" } else { "since its start" };
         self.all.iter().map(|later| format!("{}: {}", word(later), later.text())).collect()
     }
+}
+
+/// Returns the later run of the same playbook that has taken over all remaining nodes of a run. An approval or a
+/// requested pause cannot be taken over.
+pub(crate) fn successor(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
+    if !saved.state().open_approvals.is_empty() || saved.state().stops.is_paused_on_request() {
+        return None;
+    }
+
+    let store = cx.store().ok()?;
+    let args = saved.run_options()?;
+    for run in store.begun().unwrap_or_default().iter().rev().take_while(|run| *run != saved.id()) {
+        if let Some(folder) = store.get(run)
+            && first_run(&folder) == first_run(&saved.folder)
+            && has_playbook_of(&folder, &args)
+            && let Ok(other) = RunRecord::load(cx, folder)
+            && other.stored.inventory.cluster == saved.stored.inventory.cluster
+            && other.outcome() != Some(Outcome::Compensated)
+        {
+            let plan = other.plan();
+            let mut covered: BTreeSet<&str> = plan.ids().filter_map(|id| plan.subject(id)).collect();
+            covered.extend(other.stored.inventory.excluded.iter().map(String::as_str));
+            let remaining = saved.plan().ids().filter(|id| saved.scheduler().may_still_start(*id));
+            if remaining.filter_map(|id| saved.plan().subject(id)).all(|node| covered.contains(node)) {
+                return Some(other);
+            }
+        }
+    }
+    None
 }
 
 /// Returns the other runs on this machine that may have worked on the same cluster since a run has started.

@@ -68,6 +68,6 @@ pub fn after_repair(cx: &Context, repair: &RunRecord) -> Option<RunRecord> {
     }
     let open = beside(cx, repair).into_iter().next()?;
     let later = LaterRuns::of(cx, &open);
-    let is_overtaken = later.overtaken_by(later.own_direction()).is_some();
+    let is_overtaken = later.overtaken_by(later.own_direction()).is_some() || later.redone_by(cx).is_some();
     (!is_overtaken).then_some(open)
 }

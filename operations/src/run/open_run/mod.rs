@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use dsl::program::Kind;
 use engine::claim::Name;
-use engine::event::{Event, Outcome};
+use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use engine::stop::{StopAction, StopCause};
 use runtime::failed_read::OrLog;
@@ -21,7 +21,7 @@ use crate::environment::Environment;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
 use crate::options::stored::{StoredOptions, has_playbook_of};
-use crate::record::later_runs::{Direction, LaterRuns, counts};
+use crate::record::later_runs::{Direction, LaterRuns, counts, successor};
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
 use crate::run::cluster_notes;
@@ -117,30 +117,7 @@ fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
     if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
         return true;
     }
-    if !saved.state().open_approvals.is_empty() || saved.state().stops.is_paused_on_request() {
-        return false;
-    }
-
-    let (Ok(store), Some(args)) = (cx.store(), saved.run_options()) else { return false };
-    let own = &saved.stored.inventory;
-    for run in store.begun().unwrap_or_default().iter().rev().take_while(|run| *run != saved.id()) {
-        if let Some(folder) = store.get(run)
-            && first_run(&folder) == first_run(&saved.folder)
-            && has_playbook_of(&folder, &args)
-            && let Ok(other) = RunRecord::load(cx, folder)
-            && other.stored.inventory.cluster == own.cluster
-            && other.outcome() != Some(Outcome::Compensated)
-        {
-            let plan = other.plan();
-            let mut covered: BTreeSet<&str> = plan.ids().filter_map(|id| plan.subject(id)).collect();
-            covered.extend(other.stored.inventory.excluded.iter().map(String::as_str));
-            let remaining = saved.plan().ids().filter(|id| saved.scheduler().may_still_start(*id));
-            if remaining.filter_map(|id| saved.plan().subject(id)).all(|node| covered.contains(node)) {
-                return true;
-            }
-        }
-    }
-    false
+    successor(cx, saved).is_some()
 }
 
 /// Returns the nodes that a plan changes, and `None` if it changes anything else. Tests and backups are not changes.
