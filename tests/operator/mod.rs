@@ -584,8 +584,8 @@ fn a_repeated_command_with_other_options_loses_no_decision() {
 #[test]
 fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
     let seeds = [
-        540, 956, 1057, 1103, 1108, 1232, 1324, 1364, 1595, 1787, 2237, 2672, 2853, 2927, 3085, 3525, 3533,
-        5031, 6481, 6925, 7442, 7544, 8800, 10441, 10465, 10604, 11822, 18357,
+        186, 540, 956, 1057, 1103, 1108, 1232, 1324, 1364, 1595, 1787, 2237, 2672, 2853, 2927, 3085, 3525,
+        3533, 5031, 6481, 6925, 7442, 7544, 8800, 10441, 10465, 10604, 11822, 18357,
     ];
     try_seeds(Night::Usual, &tier::sample(seeds, 3));
     try_seeds(Night::Bad, &tier::sample([215, 437], 1));

@@ -160,7 +160,9 @@ async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> Reaso
     let events = pod::events(kube, pod).await;
     let causes = pod::last_warning(&events);
     if !pod::lacks_network(&events) {
-        return causes.blaming(owner(pod));
+        // A DaemonSet ran on this node before, and its sandbox does not depend on its image.
+        let is_of_node = api::is_owned_by(pod, "DaemonSet") && pod::lacks_sandbox(&events);
+        return causes.blaming(if is_of_node { Culprit::node(node) } else { owner(pod) });
     }
 
     let is_starting_agent = |other: &Pod| {

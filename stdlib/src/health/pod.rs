@@ -97,6 +97,11 @@ pub(super) fn lacks_network(events: &[Event]) -> bool {
     current_warning(events).and_then(network_error).is_some()
 }
 
+/// Returns whether the last event of a pod says that the runtime cannot create its sandbox.
+pub(super) fn lacks_sandbox(events: &[Event]) -> bool {
+    current_warning(events).is_some_and(|event| event.reason.as_deref() == Some("FailedCreatePodSandBox"))
+}
+
 /// Returns the last event, if it is a warning. The problem of an earlier warning may be gone.
 fn current_warning(events: &[Event]) -> Option<&Event> {
     // The kubelet also reports `SandboxChanged` after each failure. The events of the scheduler do not have this time.
