@@ -39,6 +39,12 @@ pub(super) fn choose(
         }
     }
 
+    // A copy can refer to other files beside it, so it cannot continue the run.
+    if newest.is_none()
+        && let Some(original) = open_run::find_by_title(&cli.context, &request.args, &request.program.title)
+    {
+        keep_options(cli, &original, request)?;
+    }
     if let Some((saved, why)) = newest {
         cli.console.warn(&format!(
             "run {} ({}) is still open, and this command does not continue it: {why}. Only that run can undo its changes. \

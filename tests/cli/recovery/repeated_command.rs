@@ -306,6 +306,15 @@ fn a_renamed_playbook_does_not_bypass_a_pending_approval() {
 }
 
 #[test]
+fn a_copy_of_the_playbook_keeps_the_extensions_and_values() {
+    let open = OpenRun::start(RUN, "--with lb.kup --set word=bye");
+    fs::copy(open.kup.path("app.kup"), open.kup.path("copy.kup")).unwrap();
+    open.repair("w2");
+
+    open.repeat("run copy.kup", "").exits(0).prints("echo leave w3").prints("echo bye w3");
+}
+
+#[test]
 fn a_failed_rollback_stops_a_new_run_until_it_is_finished() {
     let playbook = APP.replace("echo undo", "test -e /tmp/ready");
     let kup = Kup::new().with("shape.toml", SHAPE).with("app.kup", playbook);

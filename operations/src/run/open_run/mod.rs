@@ -29,11 +29,21 @@ use crate::run::decision::is_idle;
 
 /// Returns the open runs of a command's playbook on its cluster, the newest first.
 pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
-    let mut runs = unfinished(cx, args);
-    runs.retain(|saved| saved.state().can_go_forward());
     // `kup upgrade` chooses its playbook itself.
     let is_any_upgrade = args.file.is_none() || args.upgrade.is_some();
-    runs.retain(|saved| has_playbook_of(&saved.folder, args) || (is_any_upgrade && is_upgrade(saved.plan())));
+    find_where(cx, args, |saved| {
+        has_playbook_of(&saved.folder, args) || (is_any_upgrade && is_upgrade(saved.plan()))
+    })
+}
+
+/// Returns the newest open run of a playbook with this title. The command's playbook counts as a copy of it.
+pub fn find_by_title(cx: &Context, args: &RunOptions, title: &str) -> Option<RunRecord> {
+    find_where(cx, args, |saved| saved.plan().title == title).into_iter().next()
+}
+
+fn find_where(cx: &Context, args: &RunOptions, matches: impl Fn(&RunRecord) -> bool) -> Vec<RunRecord> {
+    let mut runs = unfinished(cx, args);
+    runs.retain(|saved| saved.state().can_go_forward() && matches(saved));
 
     let asks_cluster = args.sim.is_none() && !args.no_cluster && !runs.is_empty();
     let cluster = if asks_cluster { cluster_id(cx) } else { None };
