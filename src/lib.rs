@@ -39,8 +39,7 @@ pub fn start() -> ExitCode {
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
 
-    let Args { global, command } = args;
-    let mut command = command.resolved();
+    let Args { global, mut command } = args;
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
         return Exit::Bug.into();
@@ -92,7 +91,7 @@ fn explain_arguments(error: clap::Error) -> Exit {
 /// because the journal has all events.
 fn executes_a_run(command: &Command) -> bool {
     if let Command::Upgrade(args) = command {
-        return !args.dry_run && !args.form.is_set() && args.run.args.options().with_version().file.is_some();
+        return !args.dry_run && !args.form.is_set() && args.run.args.options().file.is_some();
     }
     matches!(
         command,

@@ -16,13 +16,10 @@ use operations::{Context, Exit};
 
 use self::approved::ApprovedPlan;
 pub(crate) use self::plan::PlanForm;
-pub(crate) use self::run::RunArgs;
+pub(crate) use self::run::{RunArgs, VERSION_OR_FILE};
 
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
-
-/// The name of the argument of `kup plan`.
-pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
 
 /// Upgrades Kubernetes clusters, and checks each step.
 #[derive(Debug, Parser)]
@@ -157,9 +154,8 @@ pub(crate) enum Command {
         update: bool,
     },
     /// Shows what an upgrade or a playbook would do, and changes nothing.
-    #[command(mut_args(for_plan))]
     Plan {
-        /// The playbook, the cluster and the parameters.
+        /// The version or the playbook, the cluster and the parameters.
         #[command(flatten)]
         args: RunArgs,
         /// How the plan is shown.
@@ -169,7 +165,7 @@ pub(crate) enum Command {
         #[arg(long)]
         untrusted: bool,
     },
-    /// Rehearses a playbook on a copy of the cluster, many times and with faults.
+    /// Rehearses an upgrade or a playbook on a copy of the cluster, with faults.
     Rehearse(RehearseArgs),
     /// Prints a copy of the cluster, which `--sim` can simulate. It has no Secrets.
     Capture {
@@ -343,17 +339,13 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DIR", conflicts_with_all = ["words", "source", "json"])]
         site: Option<PathBuf>,
     },
-    /// Prints the rights that a playbook needs in the cluster and on the nodes.
+    /// Prints the RBAC and sudo permissions that an upgrade or a playbook needs.
+    #[command(mut_args(for_rbac))]
     Rbac {
-        /// The playbook.
-        file: PathBuf,
-        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
-        #[arg(long, value_name = "DIR")]
-        path: Vec<PathBuf>,
-        /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
-        #[arg(long, value_name = "FILE")]
-        with: Vec<PathBuf>,
-        /// The user to grant the rights to.
+        /// The version or the playbook, the cluster and the parameters.
+        #[command(flatten)]
+        args: RunArgs,
+        /// The user to grant the permissions to.
         #[arg(long, default_value = "kup")]
         user: String,
     },
@@ -398,32 +390,14 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Turns `kup plan VERSION` into the plan of `kup upgrade VERSION`, and returns other commands as they are.
-    pub(crate) fn resolved(self) -> Command {
-        match self {
-            Command::Plan { args, form, untrusted } if args.names_a_version() => {
-                let run = RunCommand { args, ..RunCommand::default() };
-                Command::Upgrade(UpgradeArgs {
-                    dry_run: true,
-                    form,
-                    untrusted,
-                    run,
-                    ..UpgradeArgs::default()
-                })
-            }
-            other => other,
-        }
-    }
-
     /// Chooses the cluster of a `--sim` without a shape, so that all messages and proposed commands name it.
     pub(crate) fn choose_shape(&mut self, cx: &Context) {
         match self {
-            Command::Plan { args, .. } | Command::Rehearse(RehearseArgs { run: args, .. }) => {
-                args.choose_shape(cx, RunOptions::corrected, None);
-            }
-            Command::Run(run) => run.args.choose_shape(cx, RunOptions::corrected, run.key.as_deref()),
-            Command::Upgrade(UpgradeArgs { run, .. }) => {
-                run.args.choose_shape(cx, RunOptions::with_version, run.key.as_deref());
+            Command::Plan { args, .. }
+            | Command::Rbac { args, .. }
+            | Command::Rehearse(RehearseArgs { run: args, .. }) => args.choose_shape(cx, None),
+            Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
+                run.args.choose_shape(cx, run.key.as_deref());
             }
             _ => {}
         }
@@ -432,9 +406,10 @@ impl Command {
     /// Returns the options that choose the cluster of a new run, if the command has them.
     fn cluster(&self) -> String {
         match self {
-            Command::Plan { args, .. } | Command::Run(RunCommand { args, .. }) => args.options().cluster(),
-            Command::Upgrade(args) => args.run.args.options().with_version().cluster(),
-            Command::Rehearse(args) => args.run.options().cluster(),
+            Command::Plan { args, .. }
+            | Command::Rbac { args, .. }
+            | Command::Rehearse(RehearseArgs { run: args, .. }) => args.options().cluster(),
+            Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => run.args.options().cluster(),
             Command::Capture { sim, .. } => {
                 RunOptions { sim: sim.clone(), ..RunOptions::default() }.cluster()
             }
@@ -444,29 +419,16 @@ impl Command {
 }
 
 /// The options of `kup upgrade`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[command(mut_args(for_upgrade))]
 pub(crate) struct UpgradeArgs {
-    /// When nodes may change, e.g. "Thu 22:00-02:00 Europe/Berlin". Downloads and checks run before.
-    #[arg(long, value_name = "TIMES")]
-    pub(crate) window: Option<String>,
-    /// How many workers may fail before the run pauses.
-    #[arg(long, value_name = "NUMBER")]
-    #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
-    pub(crate) failures: Option<u32>,
-    /// How long `kup rollback` can restore the old version, e.g. 7d.
-    #[arg(long, value_name = "DURATION")]
-    pub(crate) way_back: Option<String>,
     /// Only shows the plan, as `kup plan` does.
     #[arg(long, conflicts_with_all = ["plan", "key"])]
     pub(crate) dry_run: bool,
     /// How the plan is shown.
     #[command(flatten)]
     pub(crate) form: PlanForm,
-    /// The option of `kup plan VERSION`.
-    #[arg(skip)]
-    pub(crate) untrusted: bool,
-    /// The options of `kup run`. The version is in the place of the playbook.
+    /// The options of `kup run`.
     #[command(flatten)]
     pub(crate) run: RunCommand,
 }
@@ -482,10 +444,10 @@ fn for_upgrade(arg: Arg) -> Arg {
     }
 }
 
-/// Adapts the playbook of `kup run` to `kup plan`, which also takes a version.
-fn for_plan(arg: Arg) -> Arg {
-    let about = "A version such as v1.37, a file, or `std/NAME`";
-    if arg.get_id() == "file" { arg.value_name(VERSION_OR_FILE).help(about) } else { arg }
+/// Hides the options that do not affect permissions. `kup rbac` still accepts them, so that a command line can be reused.
+fn for_rbac(arg: Arg) -> Arg {
+    let is_relevant = ["file", "with", "path", "sim", "hosts", "user"].contains(&arg.get_id().as_str());
+    arg.hide(!is_relevant)
 }
 
 /// The options of `kup hosts`.
@@ -508,9 +470,9 @@ pub(crate) struct HostsArgs {
 }
 
 /// The options of `kup run`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(crate) struct RunCommand {
-    /// The playbook, the cluster and the parameters.
+    /// The version or the playbook, the cluster and the parameters.
     #[command(flatten)]
     pub(crate) args: RunArgs,
     /// Does not ask before the start.
@@ -618,7 +580,7 @@ pub(crate) struct CheckArgs {
 #[derive(Debug, clap::Args)]
 #[command(mut_args(for_rehearsal))]
 pub(crate) struct RehearseArgs {
-    /// The playbook, the cluster and the parameters.
+    /// The version or the playbook, the cluster and the parameters.
     #[command(flatten)]
     pub(crate) run: RunArgs,
     /// The number of rehearsals with faults; each has its own seed.
@@ -653,13 +615,14 @@ impl FaultCount {
 fn for_rehearsal(arg: Arg) -> Arg {
     let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION [default: a copy of the cluster of the kubeconfig]";
     match arg.get_id().as_str() {
-        "file" => arg.required_unless_present(Reset).required(true),
         "sim" => arg.help(shape),
         "seed" => {
             arg.requires(Reset).conflicts_with("seeds").help("Repeats only the rehearsal with this seed")
         }
         "answer" => arg.requires(Reset),
-        "hosts" | "no_cluster" | "fault" | "approval_codes" => arg.hide(true).conflicts_with("file"),
+        "hosts" | "no_cluster" | "fault" | "approval_codes" => {
+            arg.hide(true).conflicts_with_all(["file", "sim"])
+        }
         _ => arg,
     }
 }

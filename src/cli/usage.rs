@@ -30,7 +30,10 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
     }
     if error.kind() == ErrorKind::MissingRequiredArgument && lacks_version(error) {
-        return Some("name a version, as in `kup plan v1.37`; `kup upgrade` lists the versions".to_string());
+        let command = planning_command(words)?;
+        return Some(format!(
+            "name a version, as in `kup {command} v1.37`, or a playbook; `kup upgrade` lists the versions"
+        ));
     }
     if error.kind() != ErrorKind::UnknownArgument {
         return None;
@@ -49,15 +52,19 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
     }
 }
 
-/// Returns whether `kup plan` has neither a version nor a playbook.
+/// Returns the command, if it is one that takes a version or a playbook.
+fn planning_command(words: &[String]) -> Option<&String> {
+    words.iter().find(|word| ["upgrade", "plan", "run", "rehearse", "rbac"].contains(&word.as_str()))
+}
+
+/// Returns whether the command has neither a version nor a playbook.
 fn lacks_version(error: &clap::Error) -> bool {
     error.get(ContextKind::InvalidArg).is_some_and(|missing| missing.to_string().contains(VERSION_OR_FILE))
 }
 
 /// Returns the hint for an unknown option that is a parameter of a shipped playbook, such as `--target v1.34.2`.
 fn for_option(option: &str, words: &[String]) -> Option<String> {
-    let command =
-        words.iter().find(|word| ["upgrade", "plan", "run", "rehearse"].contains(&word.as_str()))?;
+    let command = planning_command(words)?;
     if option == "--dry-run" && command == "run" {
         return Some("`kup plan` shows what a run would do".to_string());
     }

@@ -55,9 +55,13 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
         Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
         Command::Tables { .. } => add::list_tables(cli.console),
+        Command::Plan { args, form, untrusted } if args.names_a_version() => {
+            upgrade::plan(cli, &args, &form, untrusted)
+        }
         Command::Plan { args, form, untrusted } => plan::plan(cli, &args.options(), &form, untrusted),
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
+        Command::Run(command) if command.args.names_a_version() => upgrade::run(cli, command),
         Command::Run(command) => run::run(cli, &command.into()),
         Command::Resume(args) => resume::resume(cli, &args),
         Command::Rollback { run, step: Some(step), why, yes, .. } => {
@@ -85,7 +89,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Test { paths, path, with, update } => test::test(cli.console, &paths, &path, &with, update),
         Command::Doc { words, source, site } => doc::doc(cli, &words, source, site.as_deref()),
         Command::Fleet { action } => fleet::fleet(cli, &action),
-        Command::Rbac { file, path, with, user } => rbac::rbac(cli.console, &file, &path, &with, &user),
+        Command::Rbac { args, user } => rbac::rbac(cli, &args, &user),
         Command::Explain { code } => explain::explain(cli.console, code.as_deref()),
         Command::Completion { shell } => completion::completion(cli.console, shell),
         Command::Man { folder } => man::man(&folder),

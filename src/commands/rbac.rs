@@ -1,30 +1,31 @@
-//! `kup rbac FILE`: prints manifests with the minimal permissions that a playbook needs in the cluster and on
-//! the nodes.
+//! `kup rbac VERSION|FILE`: prints manifests with the minimal permissions that an upgrade or a playbook needs in the
+//! cluster and on the nodes.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use operations::library::access::{Access, Right, access};
+use operations::options::RunOptions;
+use operations::plan::default_cluster;
 use operations::playbook::compile;
+use operations::upgrade::cluster_kind::lacks_kubeconfig;
 use operations::{Error, Exit, Result, one_line, shell_word};
 
-use crate::terminal::Console;
+use super::upgrade::version;
+use crate::cli::Cli;
+use crate::cli::args::RunArgs;
 
-/// Prints the permissions that a playbook needs.
-pub(crate) fn rbac(
-    console: Console,
-    file: &Path,
-    libraries: &[PathBuf],
-    with: &[PathBuf],
-    user: &str,
-) -> Result<Exit> {
+/// Prints the permissions that a playbook needs. They cover all values of its parameters.
+pub(crate) fn rbac(cli: &Cli, args: &RunArgs, user: &str) -> Result<Exit> {
+    let console = cli.console;
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:".contains(c);
     if user.is_empty() || !user.chars().all(plain) {
         return Err(Error::usage(format!("`{}` is not the name of a user", one_line(user)))
             .hint("a name has letters, digits and any of `._-@:`"));
     }
 
-    let checked = compile::read(file, libraries, with)?;
+    let RunOptions { file, path, with, .. } = choose_playbook(cli, args)?;
+    let file = file.unwrap_or_default();
+    let checked = compile::read(&file, &path, &with)?;
     console.diagnostics(&checked.sources, &checked.diagnostics);
     let Some(program) = checked.program.or(checked.tried) else { return Err(Error::reported(Exit::Usage)) };
 
@@ -38,6 +39,22 @@ pub(crate) fn rbac(
         console.say("note: the roles do not include what scripts of the playbook read from the cluster");
     }
     Ok(Exit::Done)
+}
+
+/// Returns the options with their playbook. People ask for permissions before they have access, so a version also works without
+/// a kubeconfig.
+fn choose_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
+    let options = args.options();
+    let reads_cluster = args.names_a_version() && options.sim.is_none() && options.hosts.is_none();
+    if !reads_cluster || !lacks_kubeconfig(&cli.context)? {
+        return version::or_playbook(cli, args);
+    }
+
+    cli.console.warn_always(
+        "there is no kubeconfig, so kup assumes a minor upgrade with kubeadm; for another kind of cluster, add `--kubeconfig FILE`",
+    );
+    let example = default_cluster::shape(&cli.context, &options, None);
+    version::or_playbook(cli, &args.on_simulated(example))
 }
 
 /// Formats the roles and their bindings, with comments about the permissions on the nodes.

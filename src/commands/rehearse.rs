@@ -1,4 +1,5 @@
-//! `kup rehearse FILE`: runs a playbook many times on a copy of the cluster, with faults that depend on a seed.
+//! `kup rehearse VERSION|FILE`: runs an upgrade or a playbook many times on a copy of the cluster, with faults that
+//! depend on a seed.
 
 use std::panic::resume_unwind;
 use std::sync::Mutex;
@@ -20,6 +21,7 @@ use operations::{Exit, Result, one_line};
 use stdlib::drain_forecast::Impact;
 
 use super::capture::print_differences;
+use super::upgrade::version;
 use crate::cli::Cli;
 use crate::cli::args::{FaultCount, RehearseArgs};
 use crate::report::rehearsal::{Summary, details, forecast_lines};
@@ -48,9 +50,13 @@ struct Forecast {
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
 pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
     let (sim, cluster) = choose_cluster(cli, &args.run.options())?;
-    let run = RunOptions { seed: None, sim: Some(sim), ..args.run.options() };
-    let global = GlobalOptions { cluster: run.cluster(), ..cli.context.global.clone() };
+    let mut on_copy = args.run.on_simulated(sim);
+    on_copy.seed = None;
+    let global = GlobalOptions { cluster: on_copy.options().cluster(), ..cli.context.global.clone() };
     let cli = Cli::with_style(cli.console.style, cli.console.quiet, cli.console.verbose, global);
+
+    // The proposed commands name the exact version, so that a seed still repeats its run after the next patch release.
+    let run = version::or_playbook(&cli, &on_copy)?.with_exact_version();
     Job { cli, args, run, cluster }.perform()
 }
 

@@ -10,6 +10,11 @@ fn same_as(ran: &Ran) -> &str {
     ran.stderr.lines().find_map(|line| line.strip_prefix("same as: kup ")).expect(&ran.stderr)
 }
 
+/// Returns the proposed command, without `kup`.
+fn next(ran: &Ran) -> &str {
+    ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).expect(&ran.stderr)
+}
+
 fn shape(more: &str, workers: &str) -> String {
     format!(
         "version = \"v1.33.4\"\ncontrol_plane = 1\n{more}\n[[pool]]\nname = \"w\"\ncount = 1\nversion = \"{workers}\"\n"
@@ -38,7 +43,10 @@ fn the_playbook_fits_the_cluster_and_the_distance() {
         ("v1.33", "1+1@v1.33.40", "kubeadm-patch --set target=v1.33.40"),
     ] {
         // Without a terminal and `--yes`, kup stops before the plan.
-        let ran = kup.run(&format!("upgrade {version} --sim {sim}")).exits(2).says("--dry-run` first");
+        let ran = kup
+            .run(&format!("upgrade {version} --sim {sim}"))
+            .exits(2)
+            .says(&format!("look at `kup plan {version} --sim {sim}` first"));
         assert_eq!(same_as(&ran), format!("run std/{expected} --sim {sim}"));
     }
 }
@@ -63,8 +71,69 @@ fn the_plan_of_a_version_is_that_of_its_upgrade() {
     assert_eq!(plan[0]["hash"], upgrade[0]["hash"]);
 
     kup.run("plan --sim v1.34").exits(0).says("next: kup upgrade v1.34 ");
-    kup.run("plan --steps").exits(2).says("name a version, as in `kup plan v1.");
     assert!(!kup.state().join("runs").exists());
+}
+
+#[test]
+fn a_plan_takes_the_options_of_an_upgrade_and_proposes_them_again() {
+    let kup = Kup::new();
+    let options = format!("--window 'Thu 22:00-02:00 UTC' --failures 1 --way-back 7d --set batch=2 {SIM}");
+    let plan = |line: &str| kup.enter(&format!("{line} --json")).exits(0);
+
+    let of_version = plan(&format!("plan v1.34.2 {options}"));
+    let of_playbook = plan(&format!("plan std/kubeadm-minor --set target=v1.34.2 {options}"));
+    let hash = &of_version.json()[0]["hash"];
+    assert_eq!(of_version.json()[0]["params"]["way_back"], "7d");
+    assert_eq!(&of_playbook.json()[0]["hash"], hash);
+
+    // `--plan` refuses a run that has lost an option. This one pauses before the end of its rollback window.
+    let next = next(&of_version);
+    assert!(next.starts_with(&format!("upgrade v1.34.2 {options}")) && next.contains("--plan "), "{next}");
+    kup.enter(&format!("{next} --yes")).exits(3);
+}
+
+#[test]
+fn a_rehearsal_takes_a_version_and_its_proposed_commands_work() {
+    let kup = Kup::new();
+    let ran = kup.run(&format!("rehearse v1.34 --failures 1 {SIM} --seeds 0")).exits(0);
+    let ran = ran.says("rehearsing std/kubeadm-minor").prints("`kup plan v1.34.13 --failures 1`");
+    assert_eq!(next(&ran), format!("rehearse v1.34.13 --failures 1 {SIM} --seed 0"));
+
+    let one = kup.enter(next(&ran)).exits(0);
+    assert_eq!(next(&one), format!("upgrade v1.34.13 --failures 1 {SIM} --yes"));
+    kup.enter(next(&one)).exits(0);
+}
+
+#[test]
+fn the_permissions_for_a_version_are_those_of_its_playbook() {
+    let kup = Kup::new();
+    let rbac = |words: &str| kup.run(&format!("rbac {words}")).exits(0);
+    let minor = rbac("std/kubeadm-minor").stdout;
+
+    assert_eq!(rbac(&format!("v1.34 --way-back 7d --set batch=2 {SIM}")).stdout, minor);
+    assert_eq!(rbac("v1.34 --sim 1+1@v1.33.7+k3s3").stdout, rbac("std/k3s").stdout);
+    assert_eq!(rbac("v1.37").says("there is no kubeconfig, so kup assumes").stdout, minor);
+    kup.run("rbac v1.37 --kubeconfig missing").exits(8);
+
+    let api = api("v1.33.4-eks-3025e55");
+    with_cluster(&api).run("rbac v1.34").exits(0).prints("for `kup run std/eks`");
+}
+
+#[test]
+fn each_command_explains_the_same_mistakes() {
+    let kup = Kup::new();
+    for command in ["rehearse", "rbac"] {
+        kup.run(&format!("{command} {SIM}")).exits(2).says("no version or playbook was given");
+    }
+    for command in ["plan", "run", "rehearse", "rbac"] {
+        kup.run(command).exits(2).says(&format!("name a version, as in `kup {command} v1."));
+        kup.run(&format!("{command} v1.33.5 --way-back 7d {SIM}"))
+            .exits(2)
+            .says("`--way-back` does not work");
+        kup.run(&format!("{command} --sim v1.34 --set target=v1.34.2"))
+            .exits(2)
+            .says("remove `--set target=");
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::help::{all_commands, help_of};
 use crate::support::{Kup, side_by_side, tool};
 
 /// The commands that would read the cluster of the kubeconfig.
-const WITH_CLUSTER: [&str; 5] = ["upgrade", "plan", "run", "rehearse", "capture"];
+const WITH_CLUSTER: [&str; 6] = ["upgrade", "plan", "run", "rehearse", "rbac", "capture"];
 
 /// The beginnings of the examples that ask before they change something.
 const ASKING: [&str; 10] = [

@@ -24,8 +24,8 @@ const WITH_JOURNAL: [&str; 10] =
     ["status", "why", "show", "report", "resume", "rollback", "approve", "retry", "skip", "abort"];
 
 /// Commands that connect to the cluster and its nodes.
-const CONNECTING: [&str; 9] =
-    ["upgrade", "plan", "run", "resume", "rollback", "approve", "retry", "takeover", "fleet"];
+const CONNECTING: [&str; 10] =
+    ["upgrade", "plan", "run", "rehearse", "resume", "rollback", "approve", "retry", "takeover", "fleet"];
 
 /// Commands that need no runs.
 const WITHOUT_RUNS: [&str; 8] = ["check", "doc", "explain", "fmt", "hosts", "new", "rbac", "test"];

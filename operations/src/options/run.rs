@@ -8,7 +8,7 @@ use dsl::written::Release;
 use serde::{Deserialize, Serialize};
 
 use crate::options::global::GlobalOptions;
-use crate::options::sim::{DEFAULT_SHAPE, with_path};
+use crate::options::sim::{DEFAULT_SHAPE, is_shape_file, with_path};
 use crate::options::upgrade_form::UpgradeForm;
 use crate::shell_word;
 
@@ -54,24 +54,18 @@ pub struct RunOptions {
     pub no_cluster: bool,
     /// Whether each approval gets a code.
     pub approval_codes: bool,
-    /// What the user has written, if `kup upgrade` has chosen the playbook.
+    /// What the user has written, if kup has chosen the playbook for a version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeForm>,
 }
 
 impl RunOptions {
-    /// Corrects `--sim FILE.kup`: the command line has the playbook as the shape of `--sim`.
-    pub fn corrected(self) -> RunOptions {
-        self.with_file_from_sim(|shape| shape.ends_with(".kup"))
-    }
-
-    /// Corrects `kup upgrade --sim VERSION` in the same way.
-    pub fn with_version(self) -> RunOptions {
-        self.with_file_from_sim(|shape| Release::read(shape).is_ok())
-    }
-
-    fn with_file_from_sim(mut self, is_file: fn(&str) -> bool) -> RunOptions {
-        if self.file.is_none() && self.sim.as_deref().is_some_and(is_file) {
+    /// Corrects `--sim FILE.kup` and `--sim VERSION`: the command line has the playbook or the version as the shape of `--sim`.
+    pub fn corrected(mut self) -> RunOptions {
+        // A shape file such as `v1.36.8-prod.toml` also reads as a version.
+        let is_misplaced =
+            |shape: &str| shape.ends_with(".kup") || (Release::read(shape).is_ok() && !is_shape_file(shape));
+        if self.file.is_none() && self.sim.as_deref().is_some_and(is_misplaced) {
             self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
         }
         self
@@ -90,14 +84,13 @@ impl RunOptions {
 
     /// Returns the same command without the options by which it reaches its cluster.
     pub fn words(&self, verb: &str) -> String {
-        match (&self.upgrade, verb) {
-            (Some(form), "run") => form.words(self),
-            (Some(form), "plan") => form.words(self) + " --dry-run",
-            _ => format!("kup {verb}{}", self.arguments()),
+        match &self.upgrade {
+            Some(form) => form.words(if verb == "run" { "upgrade" } else { verb }, self),
+            None => format!("kup {verb}{}", self.arguments()),
         }
     }
 
-    /// Returns the same options for a command that names the playbook, also if `kup upgrade` has chosen it.
+    /// Returns the same options for a command that names the playbook, also if kup has chosen it for a version.
     pub fn as_playbook(&self) -> RunOptions {
         RunOptions { upgrade: None, ..self.clone() }
     }

@@ -1,5 +1,5 @@
-//! The form of a run that began as `kup upgrade v1.37`. Proposed commands keep this form, because its user has never
-//! named a playbook.
+//! The form of a command that names a version, such as `kup upgrade v1.37`. Proposed commands keep this form, because its
+//! user has never named a playbook.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::shell_word;
 /// The parameter that gets the version.
 const TARGET: &str = "target";
 
-/// What a user has written after `kup upgrade`.
+/// What a user has written instead of a playbook.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UpgradeForm {
     /// The version as it was written, such as `v1.37`.
@@ -21,8 +21,8 @@ pub struct UpgradeForm {
 }
 
 impl UpgradeForm {
-    /// Returns the `kup upgrade` command that starts a run with these options.
-    pub(super) fn words(&self, args: &RunOptions) -> String {
+    /// Returns a command such as `kup plan v1.37` with these options.
+    pub(super) fn words(&self, verb: &str, args: &RunOptions) -> String {
         let mut version = self.version.as_str();
         let mut options = String::new();
         let mut set = Vec::new();
@@ -39,7 +39,7 @@ impl UpgradeForm {
         }
 
         let others = RunOptions { file: None, set, ..args.clone() }.arguments();
-        format!("kup upgrade {}{options}{others}", shell_word(version))
+        format!("kup {verb} {}{options}{others}", shell_word(version))
     }
 }
 
@@ -62,14 +62,17 @@ mod tests {
     }
 
     #[test]
-    fn a_run_and_a_plan_keep_the_form_and_a_rehearsal_names_the_playbook() {
-        let run = "kup upgrade v1.37 --way-back 7d --set failures=2";
+    fn each_command_keeps_the_version_and_the_options() {
+        for (verb, command) in [("run", "upgrade"), ("plan", "plan"), ("rehearse", "rehearse")] {
+            assert_eq!(typed().words(verb), format!("kup {command} v1.37 --way-back 7d --set failures=2"));
+        }
+    }
 
-        assert_eq!(typed().words("run"), run);
-        assert_eq!(typed().words("plan"), format!("{run} --dry-run"));
-        assert!(
-            typed().words("rehearse").starts_with("kup rehearse std/kubeadm-minor --set target=v1.37.3 ")
-        );
+    #[test]
+    fn a_shape_file_that_is_named_after_a_version_stays_the_shape() {
+        let args = RunOptions { sim: Some("v1.36.8-prod.toml".into()), ..typed() };
+
+        assert!(args.words("plan").ends_with("--set failures=2 --sim v1.36.8-prod.toml"));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
+use runtime::real::{self, ConnectError};
 use stdlib::inventory::must_not_run_talos;
 
 use crate::environment::Environment;
@@ -136,6 +137,16 @@ pub fn read_cluster(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
             .hint("if another provider manages it, upgrade it with the tools of that provider"));
     }
     Ok(cluster)
+}
+
+/// Returns whether there is no kubeconfig, and no option asks for one. Any other problem is left to [`read_cluster`].
+pub fn lacks_kubeconfig(cx: &Context) -> Result<bool> {
+    if cx.global.kubeconfig.is_some() || cx.global.context.is_some() {
+        return Ok(false);
+    }
+    Environment::new(cx, &RunOptions::default())?.block_on(async {
+        Ok(matches!(real::connect(&cx.global.connection()).await, Err(ConnectError::Missing(_))))
+    })
 }
 
 #[cfg(test)]

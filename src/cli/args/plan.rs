@@ -5,12 +5,12 @@ use operations::shell_word;
 use crate::report::plan::People;
 
 /// The form of a plan.
-#[derive(Clone, Debug, Default, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PlanForm {
     /// Only shows the plan, with each step and command.
     #[arg(long, conflicts_with = "markdown")]
     pub(crate) steps: bool,
-    /// Only shows the plan, with a diff of each file and object that it changes.
+    /// Only shows the plan, with diffs of files and objects.
     #[arg(long, conflicts_with_all = ["markdown", "downloads"])]
     pub(crate) diff: bool,
     /// Only shows the plan, as a change request in Markdown.

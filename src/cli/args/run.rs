@@ -1,4 +1,5 @@
-//! The arguments that all commands with a plan share: the playbook, its parameters and its cluster.
+//! The arguments that `upgrade`, `plan`, `run`, `rehearse` and `rbac` share: a version or a playbook, its parameters and its
+//! cluster.
 
 use std::path::PathBuf;
 
@@ -10,16 +11,29 @@ use operations::plan::default_cluster;
 
 use super::whole_number;
 
-/// A playbook with its parameters and its cluster.
-#[derive(Clone, Debug, Default, clap::Args)]
+/// The name of the positional argument.
+pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
+
+/// A version or a playbook, with its parameters and its cluster.
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
-    #[arg(value_name = "FILE", required_unless_present = "sim")]
+    /// A version such as v1.37, or a playbook: a file or `std/NAME`.
+    #[arg(value_name = VERSION_OR_FILE, required_unless_present = "sim")]
     pub(crate) file: Option<PathBuf>,
-    /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+    /// The maintenance window, e.g. "Thu 22:00-02:00 UTC". Time zones such as Europe/Berlin work too. Downloads and checks run before it opens.
+    #[arg(long, value_name = "TIMES")]
+    window: Option<String>,
+    /// How many workers may fail before the run pauses.
+    #[arg(long, value_name = "NUMBER")]
+    #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
+    failures: Option<u32>,
+    /// How long `kup rollback` can restore the old version, e.g. 7d.
+    #[arg(long, value_name = "DURATION")]
+    way_back: Option<String>,
+    /// Adds an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) with: Vec<PathBuf>,
-    /// Sets a parameter of the playbook. Can be repeated.
+    /// Changes a setting, e.g. batch=3, canary=2 or soak=10m (`kup doc settings` lists them all). Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
     /// Sets a parameter to the text of a file. Can be repeated.
@@ -72,29 +86,42 @@ pub(crate) struct RunArgs {
 
 impl RunArgs {
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
-    pub(super) fn names_a_version(&self) -> bool {
-        let Some(word) = self.options().with_version().file else { return false };
+    pub(crate) fn names_a_version(&self) -> bool {
+        let Some(word) = self.options().file else { return false };
         !word.is_file() && Release::read(&word.to_string_lossy()).is_ok()
     }
 
-    /// Gives `--sim` its shape, if it has none. `correct` moves a word after `--sim` that is not a shape.
-    pub(super) fn choose_shape(
-        &mut self,
-        cx: &Context,
-        correct: fn(RunOptions) -> RunOptions,
-        key: Option<&str>,
-    ) {
-        let options = correct(self.options());
+    /// Gives `--sim` its shape, if it has none.
+    pub(super) fn choose_shape(&mut self, cx: &Context, key: Option<&str>) {
+        let options = self.options();
         if options.sim.as_deref() == Some(DEFAULT_SHAPE) {
             self.sim = Some(default_cluster::shape(cx, &options, key));
             self.file = options.file;
         }
     }
 
-    /// Returns the options for the operations.
+    /// Returns the same arguments for a simulated cluster.
+    pub(crate) fn on_simulated(&self, shape: String) -> RunArgs {
+        RunArgs { file: self.options().file, sim: Some(shape), ..self.clone() }
+    }
+
+    /// Returns the settings that were given by their own option, such as `way_back` by `--way-back`, with their values.
+    pub(crate) fn named_settings(&self) -> Vec<(&'static str, String)> {
+        let settings = [
+            ("window", self.window.clone()),
+            ("failures", self.failures.map(|number| number.to_string())),
+            ("way_back", self.way_back.clone()),
+        ];
+        settings.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+
+    /// Returns the options for the operations. A version is still in the place of the playbook.
     pub(crate) fn options(&self) -> RunOptions {
         let RunArgs {
             file,
+            window: _,
+            failures: _,
+            way_back: _,
             with,
             set,
             set_file,
@@ -113,6 +140,9 @@ impl RunArgs {
             no_cluster,
             approval_codes,
         } = self.clone();
+        let named = self.named_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
+        let set = named.chain(set).collect();
+
         RunOptions {
             file,
             with,
@@ -134,5 +164,6 @@ impl RunArgs {
             approval_codes,
             upgrade: None,
         }
+        .corrected()
     }
 }

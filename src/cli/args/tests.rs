@@ -49,8 +49,13 @@ fn a_proposed_command_has_all_options() {
 #[test]
 fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
     let parse = |more: &str| Args::try_parse_from(format!("kup rehearse {more}").split(' ')).is_ok();
-    assert!(["a.kup --seed 1", "a.kup --answer a=b", "a.kup --sim"].into_iter().all(parse));
-    let refused = ["--sim 1+1", "a.kup --hosts h", "a.kup --sim --fault F26@w2", "a.kup --approval-codes"];
+    assert!(["a.kup --seed 1", "a.kup --answer a=b", "a.kup --sim", "--sim v1.37"].into_iter().all(parse));
+    let refused = [
+        "a.kup --hosts h",
+        "a.kup --sim --fault F26@w2",
+        "--sim a.kup --fault F26@w2",
+        "a.kup --approval-codes",
+    ];
     assert!(!refused.into_iter().any(parse));
 }
 
@@ -58,7 +63,7 @@ fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
 fn a_playbook_behind_sim_is_the_playbook() {
     let args = Args::try_parse_from(["kup", "plan", "--sim", "a.kup"]).unwrap();
     let Command::Plan { args, .. } = args.command else { panic!("not plan") };
-    let args = args.options().corrected();
+    let args = args.options();
     assert_eq!(args.file.as_deref(), Some(std::path::Path::new("a.kup")));
     assert_eq!(args.sim.as_deref(), Some(DEFAULT_SHAPE));
 }

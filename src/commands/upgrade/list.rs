@@ -18,8 +18,9 @@ use operations::{Exit, Result, one_line};
 use serde::Serialize;
 use stdlib::release::{missing_release, support_ended};
 
-use super::{Options, with_target};
+use super::version::with_target;
 use crate::cli::Cli;
+use crate::cli::args::RunArgs;
 use crate::report::plan::summary::cluster_heading;
 use crate::report::typed_line;
 use crate::run::findings::shows_summary;
@@ -53,11 +54,12 @@ struct Row {
 }
 
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
-pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Exit> {
+pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
+    let args = &typed.options();
     let cluster = &read_cluster(&cli.context, args)?;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
-    let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
+    let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();
 
     let support = support_text(support_ended(cluster.version.minor(), today()));
     let version = format!("{} ({}){support}", cluster.version, cluster.kind.name());
@@ -148,7 +150,7 @@ fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
 }
 
 impl Row {
-    fn new(cluster: &KnownCluster, minor: Minor, args: &RunOptions, options: &Options) -> Row {
+    fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs) -> Row {
         let version = minor.to_string();
         let minors = minor.minor - cluster.version.minor;
         let mut row = Row {
@@ -166,7 +168,7 @@ impl Row {
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
-            with_target(args, &target.version, &target, options)
+            with_target(args, &target.version, &target)
         });
         match args {
             Ok(args) => row.args = Some(args),

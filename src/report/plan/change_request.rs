@@ -174,7 +174,7 @@ impl PlanView<'_> {
             seed: None,
             ..self.args.clone()
         };
-        page.code(&options.command("rehearse", self.global));
+        page.code(&options.with_exact_version().command("rehearse", self.global));
     }
 
     /// Adds the table of the applications that lose pods, and the other interruptions.

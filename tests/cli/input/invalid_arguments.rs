@@ -121,7 +121,7 @@ fn a_parameter_that_is_written_as_an_option_leads_to_set() {
         let ran = kup.run(line).exits(2).says("--set target=v1.34.2");
         assert!(!ran.stderr.contains("tip:"), "{}", ran.stderr);
     }
-    kup.run("run std/kubeadm-minor --way-back 7d").exits(2).says("--set way_back=7d");
+    kup.run("run std/kubeadm-minor --drain-timeout 1h").exits(2).says("--set drain_timeout=1h");
     kup.run("upgrade v1.34 --batch 3").exits(2).says("--set batch=3");
     kup.run("run std/kubeadm-minor --dry-run").exits(2).says("`kup plan`");
     assert!(!kup.run("run up.kup --password hunter2").exits(2).stderr.contains("hunter2"));

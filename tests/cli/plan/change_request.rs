@@ -224,10 +224,10 @@ fn no_proposal_runs_another_plan_than_the_reviewed_one() {
     let kup = Kup::new().with("c.toml", database(BUDGET));
     let run = command(&request(&kup, UP), "upgrade v1.3") + " --yes";
     let ran = kup.with("c.toml", database("emptydir = true")).enter(&run).exits(4);
-    let ran = ran.says("needs a new review").says(": kup upgrade v1.36.8 ").says(" --dry-run");
+    let ran = ran.says("needs a new review").says(": kup plan v1.36.8 ");
     let mut proposals =
         ran.stderr.lines().filter(|line| line.contains(": kup ") && !line.starts_with("same as"));
-    assert!(proposals.all(|line| line.contains(" --dry-run")), "{}", ran.stderr);
+    assert!(proposals.all(|line| line.contains(": kup plan ")), "{}", ran.stderr);
 }
 
 #[test]

@@ -102,7 +102,8 @@ fn the_list_of_versions_knows_that_only_decisions_are_missing() {
     let kup = kup("Deployment", 1);
     kup.run("upgrade --sim c.toml")
         .exits(0)
-        .says("--set surge=true --set emptydir=delete --sim c.toml --dry-run\n");
+        .says("next: kup plan v1.37.")
+        .says("--set surge=true --set emptydir=delete --sim c.toml\n");
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade --sim c.toml") else { return };
     let screen = terminal.shows("exit 0");
