@@ -16,6 +16,7 @@ mod hosts;
 mod lsp;
 mod man;
 mod mcp;
+mod misplaced_node;
 mod new;
 mod open_run;
 mod plan;
@@ -37,11 +38,18 @@ mod why;
 
 use operations::{Exit, Result};
 
+use self::misplaced_node::RunArgument;
 use crate::cli::Cli;
 use crate::cli::args::Command;
 
 /// Runs the command from the command line.
 pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
+    let run = RunArgument::of(&command);
+    dispatch(cli, command)
+        .map_err(|error| run.and_then(|run| run.explain(&cli.context, &error)).unwrap_or(error))
+}
+
+fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
     match command {
         Command::Upgrade(args) => upgrade::upgrade(cli, args),
         Command::Hosts(args) => hosts::hosts(cli, &args),

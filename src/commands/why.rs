@@ -106,7 +106,7 @@ fn collect_hints<'c>(cause: &'c Cause, hints: &mut Vec<&'c str>) {
     }
 }
 
-fn has_node(plan: &Plan, node: &str) -> bool {
+pub(super) fn has_node(plan: &Plan, node: &str) -> bool {
     plan.steps.iter().any(|step| step.node.as_deref() == Some(node))
 }
 

@@ -2,6 +2,7 @@
 
 mod input_files;
 mod invalid_arguments;
+mod misplaced_node;
 mod parameters;
 mod record_parameters;
 mod saved_files;
