@@ -10,6 +10,7 @@ use operations::record::run_record::RunRecord;
 use operations::run::archive;
 use operations::wording::count;
 use operations::{Exit, Result, one_line, printable};
+use runtime::journal::JournalError;
 use serde_json::json;
 
 use crate::cli::Cli;
@@ -35,7 +36,7 @@ fn list(cli: &Cli) -> Result<Exit> {
     // Without a journal, the run has not started.
     runs.retain(|run| store.get(run).is_some_and(|folder| folder.journal().exists()));
     if runs.is_empty() {
-        console.say("no runs yet; start one with `kup run FILE`");
+        console.say(&JournalError::NoRuns.hinted().message);
     }
 
     let mut rows = Vec::new();

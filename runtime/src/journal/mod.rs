@@ -140,7 +140,7 @@ impl JournalError {
             ),
             Self::Content(why) => why.clone(),
             Self::NoRun(run) => format!("no run `{run}`; `kup runs` lists them"),
-            Self::NoRuns => "no runs yet; start one with `kup run FILE`".into(),
+            Self::NoRuns => "no runs yet; start one with `kup upgrade` or `kup run FILE`".into(),
             Self::Ambiguous { prefix, runs } => {
                 format!("`{prefix}` matches several runs: {}; use more of the ID", runs.join(", "))
             }
