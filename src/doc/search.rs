@@ -1,4 +1,4 @@
-//! Searches the text of the pages, for a word that is not a topic of `kup doc`.
+//! Searches the text of the pages for the words after `kup doc`.
 
 use std::cmp::Reverse;
 

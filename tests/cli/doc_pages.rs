@@ -46,8 +46,8 @@ fn a_name_with_two_meanings_leads_to_both() {
 fn an_unknown_topic_leads_to_what_the_user_may_want() {
     let kup = Kup::new();
     kup.run("doc acess").exits(2).says("did you mean `access`?");
-    kup.run("doc k0801").exits(2).says("`kup explain K0801`");
-    kup.run("doc os-patch").exits(2).says("did you mean `std/os-patch`?");
+    kup.run("doc k0801").exits(0).prints("`kup explain K0801`");
+    kup.run("doc os-patch --json").exits(2).says("`kup doc std/os-patch`");
     kup.run("doc canary").exits(0).prints("canary  option").says("kup doc language");
 }
 
@@ -109,7 +109,8 @@ fn a_concept_or_a_command_prints_only_its_section() {
     ] {
         let shown =
             kup.run(&format!("doc {topic}")).exits(0).says(&format!("the whole page: kup doc {page}")).stdout;
-        assert!(shown.lines().any(|line| line.trim() == heading) && shown.lines().count() < 40, "{shown}");
+        let section: Vec<&str> = shown.lines().take_while(|line| !line.contains("` is on ")).collect();
+        assert!(section.iter().any(|line| line.trim() == heading) && section.len() < 40, "{shown}");
     }
 }
 

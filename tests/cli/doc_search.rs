@@ -21,6 +21,33 @@ fn a_search_leads_to_pages_that_have_the_word() {
 }
 
 #[test]
+fn the_name_of_a_playbook_or_an_extension_leads_to_it_and_to_the_pages() {
+    let kup = Kup::new();
+    for word in ["cilium", "containerd", "ceph"] {
+        let ran = kup.run(&format!("doc {word}")).exits(0);
+        ran.prints(&format!("`kup doc std/{word}`"))
+            .prints(&format!("`{word}` is on "))
+            .prints("\n  kup doc ");
+    }
+}
+
+#[test]
+fn an_entry_is_followed_by_the_other_places_of_its_name() {
+    let kup = Kup::new();
+    let entry = kup.run("doc verb downgrade").exits(0).stdout;
+    let all = kup.run("doc downgrade").exits(0).prints("\n  kup doc roll-back ").stdout;
+    assert!(all.starts_with(&entry) && !entry.contains(" is on "), "{all}");
+
+    // The page itself is not one of the other places.
+    let said = kup.run("doc rollback").exits(0).stderr;
+    let others = said.lines().find_map(|line| line.strip_prefix("`rollback` is also on these pages: "));
+    assert!(
+        others.is_some_and(|pages| pages.contains("troubleshooting") && !pages.contains("roll-back")),
+        "{said}"
+    );
+}
+
+#[test]
 fn a_program_gets_an_error_instead_of_a_search() {
     for option in ["--json", "--source"] {
         let ran = Kup::new().run(&format!("doc calico {option}")).exits(2).says("see also `kup doc ");
@@ -62,16 +89,16 @@ fn a_playbook_that_is_copied_from_a_narrow_terminal_still_works() {
 #[test]
 fn only_a_long_text_at_a_terminal_goes_to_the_pager() {
     let kup = Kup::new().env("PAGER", "cat >> paged.txt");
-    let line = "kup doc access; kup doc canary; kup doc json --plain; kup doc json > piped.txt";
+    let line = "kup doc access.md; kup doc verb uncordon; kup doc json --plain; kup doc json > piped.txt";
     let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
     terminal.shows("exit 0");
 
-    let direct = "PAGER= kup doc access";
+    let direct = "PAGER= kup doc access.md";
     let paged = fs::read_to_string(kup.path("paged.txt")).unwrap();
     let Some(without) = Terminal::open(&kup, (80, 24), direct) else { return };
     without.shows("exit 0");
     assert_eq!(format!("{}exit 0", anstream::adapter::strip_str(&paged)), without.scrolled().trim_end());
-    assert!(terminal.scrolled().starts_with("canary  option"), "{}", terminal.scrolled());
+    assert!(terminal.scrolled().starts_with("uncordon  std/node"), "{}", terminal.scrolled());
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! `kup doc [TOPIC]`: prints a page of the documentation, a verb, the verbs of a module, or a shipped playbook, as text
-//! or as JSON. It searches the pages for any other word. With `--site`, it writes everything as HTML pages.
+//! or as JSON. It also lists the other pages that mention a word. With `--site`, it writes everything as HTML pages.
 
 mod answer;
 mod lists;
@@ -49,7 +49,8 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
     Ok(Exit::Done)
 }
 
-/// Adds what a topic means. Of several meanings, a person gets the page, and a program gets the verbs.
+/// Adds what a topic means, and where else it appears. Of several meanings, a person gets the page, and a program gets the
+/// verbs. Files, playbooks and modules are printed alone, because people copy them.
 fn look_up(answer: &mut Answer, reference: &Reference, topic: &str, source: bool) -> Result<()> {
     if let Some(text) = shipped_file(topic) {
         answer.text(text);
@@ -66,23 +67,28 @@ fn look_up(answer: &mut Answer, reference: &Reference, topic: &str, source: bool
         && !answer.is_json()
     {
         add_page(answer, page, topic, source);
+        if !source {
+            note_other_places(answer, reference, page, topic);
+        }
         if reference.verbs().any(|verb| verb.name == topic || verb.name.starts_with(&format!("{topic} "))) {
             answer.note(format!("note: playbooks also have a verb with this name: `kup doc verb {topic}`"));
         }
         return Ok(());
     }
 
-    if add_library(answer, reference, topic, source)? || add_verbs(answer, reference, topic, source) {
+    if add_library(answer, reference, topic, source)? {
         return Ok(());
     }
-    if let Some(page) = page {
+    let mut has_entry = add_verbs(answer, reference, topic, source);
+    if !has_entry && let Some(page) = page {
         answer.object(&PageLine::from(page), |_| page_text(page, source));
         return Ok(());
     }
-    if add_words(answer, topic, source) {
-        return Ok(());
-    }
-    add_search(answer, reference, topic, source)
+    has_entry = has_entry || add_words(answer, topic, source);
+
+    // A program that asks for an entry must not mistake search results for it.
+    let has_results = !source && !answer.is_json() && add_search(answer, reference, topic, has_entry);
+    if has_entry || has_results { Ok(()) } else { Err(not_found(reference, topic)) }
 }
 
 /// Returns a file for the monitoring, or a script for nodes.
@@ -237,35 +243,76 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
     true
 }
 
-/// Adds the pages that mention an unknown topic. Fails if there are none, or if the user clearly means something else.
-fn add_search(answer: &mut Answer, reference: &Reference, topic: &str, source: bool) -> Result<()> {
-    let error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
-
-    let code = topic.to_uppercase();
-    if explanations().iter().any(|page| page.code == code) {
-        return Err(error.hint(format!("`kup explain {code}` explains this error")));
-    }
-    let playbook = format!("std/{topic}");
-    if reference.playbooks.iter().any(|shipped| shipped.name == playbook) {
-        return Err(error.hint(format!("did you mean `{playbook}`?")));
-    }
-
+/// Adds the playbook or the error with this name, and the pages that mention it. Returns false if there are none.
+fn add_search(answer: &mut Answer, reference: &Reference, topic: &str, has_entry: bool) -> bool {
+    let namesake = namesake(reference, topic);
     let hits = search(pages::all(), topic);
-    if let Some(best) = hits.first() {
-        // A program that asks for a page must not take a list of hits for it.
-        if source || answer.is_json() {
-            return Err(error.hint(format!("see also `kup doc {}`", best.page.topic())));
-        }
+    if namesake.is_none() && hits.is_empty() {
+        return false;
+    }
+
+    if has_entry {
+        answer.text("");
+    }
+    if let Some(namesake) = namesake {
+        answer.prose(&namesake);
+    }
+    if !hits.is_empty() {
         lists::hits(answer, &one_line(topic), &hits);
-        return Ok(());
+    }
+    true
+}
+
+/// Does the same after a page. This is a short note, so that it is still visible when the pager has closed.
+fn note_other_places(answer: &mut Answer, reference: &Reference, page: &Page, topic: &str) {
+    let layout = answer.layout();
+    if let Some(namesake) = namesake(reference, topic) {
+        answer.note(layout.line(&namesake));
+    }
+
+    let hits = search(pages::all().filter(|other| other.name != page.name), topic);
+    if !hits.is_empty() {
+        let topics: Vec<&str> = hits.iter().map(|hit| hit.page.topic()).collect();
+        answer.note(layout.line(&format!(
+            "`{}` is also on these pages: {}",
+            one_line(topic),
+            topics.join(", ")
+        )));
+    }
+}
+
+/// Points to the playbook, the extension or the error code that a word names.
+fn namesake(reference: &Reference, word: &str) -> Option<String> {
+    let code = word.to_uppercase();
+    if explanations().iter().any(|page| page.code == code) {
+        return Some(format!("`kup explain {code}` explains this error"));
+    }
+
+    let name = word.to_lowercase();
+    let path = format!("std/{name}");
+    if shipped::extensions().any(|extension| extension.name == name) {
+        return Some(format!("`kup doc {path}` prints the extension with this name"));
+    }
+    let is_playbook = reference.playbooks.iter().any(|playbook| playbook.name == path);
+    is_playbook.then(|| format!("`kup doc {path}` shows the playbook with this name"))
+}
+
+/// Returns the error for a topic without an entry.
+fn not_found(reference: &Reference, topic: &str) -> Error {
+    let error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
+    if let Some(namesake) = namesake(reference, topic) {
+        return error.hint(namesake);
+    }
+    if let Some(best) = search(pages::all(), topic).first() {
+        return error.hint(format!("see also `kup doc {}`", best.page.topic()));
     }
 
     let names = reference.verbs().map(|verb| verb.name.as_str());
     let names = names.chain(reference.modules.iter().map(|module| module.name));
-    Err(match dsl::nearest(topic, names.chain(pages::all().map(|page| page.topic()))) {
+    match dsl::nearest(topic, names.chain(pages::all().map(|page| page.topic()))) {
         Some(name) => error.hint(format!("did you mean `{name}`?")),
         None => error.hint("no page mentions it; `kup doc` lists the topics"),
-    })
+    }
 }
 
 /// Writes the HTML pages to a folder, which is created if necessary.

@@ -189,7 +189,7 @@ fn output_that_cannot_be_written_is_an_error() {
     {
         shell(&kup, &format!("kup {command} > /dev/full")).exits(8).says(lost);
     }
-    assert_eq!(shell(&kup, "{ kup doc language; echo $? >&2; } | true").stderr, "0\n");
+    assert_eq!(shell(&kup, "{ kup doc language --quiet; echo $? >&2; } | true").stderr, "0\n");
 }
 
 #[test]
