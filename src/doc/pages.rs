@@ -40,7 +40,7 @@ static PAGES: &[Page] = docs![
     "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request" "guides/customise" "guides/fleets"
     "guides/maintain" "guides/managed" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/runtime"
     "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "metrics" "node-test" "run-rules" "security"
-    "simulator" "troubleshooting"
+    "settings" "simulator" "troubleshooting"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.

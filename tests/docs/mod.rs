@@ -12,6 +12,7 @@ mod commands;
 mod examples;
 mod help;
 mod language;
+mod settings;
 mod versions;
 
 use std::fs;

@@ -23,11 +23,12 @@ const PLACES: [&str; 8] = [
 ];
 
 /// The files whose versions are measured, generated, or defined there.
-const EXEMPT: [&str; 6] = [
+const EXEMPT: [&str; 7] = [
     "docs/commands.md",
     "docs/compatibility.md",
     "docs/json.md",
     "docs/run.svg",
+    "docs/settings.md",
     "operations/src/options/sim.rs",
     "operations/src/plan/default_cluster.rs",
 ];
