@@ -17,7 +17,7 @@ scripts! {
     ASK: sh, "kup-ask", "packages/ask.sh";
     COPY_SQLITE: sh, "kup-copy-sqlite", "etcd/copy_sqlite.sh";
     DNS: bash, "kup-dns", "validate/dns.sh";
-    ETCD_LOG: sh, "kup-etcd-log", "kubeadm/etcd_log.sh";
+    ETCD_LOG: sh, "kup-etcd-log", "kubeadm/upgrade/etcd_log.sh";
     FRESH_INDEX: sh, "kup-fresh-index", "packages/fresh_index.sh";
     FILE_STATES: sh, "kup-file-states", "commands/file_states.sh";
     KEEP: sh, "kup-keep", "packages/keep.sh";
@@ -26,7 +26,7 @@ scripts! {
     OWN_FLAGS: sh, "kup-own-flags", "kubeadm/own_flags.sh";
     POD_LOG: sh, "kup-pod-log", "host/pod_log.sh";
     PROCESSES: sh, "kup-processes", "inventory/processes.sh";
-    PULL: sh, "kup-pull", "kubeadm/pull.sh";
+    PULL: sh, "kup-pull", "kubeadm/upgrade/pull.sh";
     SHOW_UNIT: sh, "kup-show-unit", "host/show_unit.sh";
     SNAPSHOT_HASH: sh, "kup-snapshot-hash", "etcd/snapshot_hash.sh";
     TEST_HOST: sh, "kup-test-host", "node_test/host.sh";

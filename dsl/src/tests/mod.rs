@@ -26,7 +26,7 @@ pub(crate) const STD: [(&str, &str); 13] = [
     ("std/preflight", include_str!("../../../stdlib/src/preflight/preflight.kup")),
     ("std/schedule", include_str!("../../../stdlib/src/schedule.kup")),
     ("std/etcd", include_str!("../../../stdlib/src/etcd/etcd.kup")),
-    ("std/kubeadm", include_str!("../../../stdlib/src/kubeadm/kubeadm.kup")),
+    ("std/kubeadm", include_str!("../../../stdlib/src/kubeadm/upgrade/kubeadm.kup")),
     ("std/windows", include_str!("../../../stdlib/providers/src/windows/windows.kup")),
     ("std/addon", include_str!("../../../stdlib/src/addons/addon.kup")),
     ("std/os", include_str!("../../../stdlib/src/os/os.kup")),

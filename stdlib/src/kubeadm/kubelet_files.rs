@@ -6,6 +6,8 @@ use crate::components::settings;
 use crate::host::flags;
 use crate::verb::*;
 
+/// The configuration of the kubelet, as kubeadm writes it.
+pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 /// The settings that kubeadm keeps for this node alone, since v1.34.
 pub(crate) const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";

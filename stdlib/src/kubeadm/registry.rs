@@ -2,7 +2,7 @@
 //! node and use the registry API. <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#pull>
 
 use crate::host::try_together;
-use crate::kubeadm::download_images;
+use crate::kubeadm::upgrade::download_images;
 use crate::release;
 use crate::verb::*;
 

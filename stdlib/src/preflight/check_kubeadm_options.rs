@@ -9,10 +9,11 @@ use crate::components::configuration::CLUSTER;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
 use crate::host::runtimes::{self, Runtime};
-use crate::kubeadm::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{installer, registry, smooth};
+use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
+use crate::kubeadm::upgrade::smooth;
+use crate::kubeadm::{installer, registry};
 use crate::preflight::check_machines::has_old_cgroups;
 use crate::verb::*;
 

@@ -9,7 +9,8 @@ use crate::host::try_together;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::kubelet_files::INSTANCE;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{losses, options, upload_configuration};
+use crate::kubeadm::reconfigure::upload_configuration;
+use crate::kubeadm::{losses, options};
 use crate::preflight::check_machines::{SWAPS, has_swap};
 use crate::verb::*;
 

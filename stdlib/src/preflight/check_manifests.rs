@@ -13,7 +13,8 @@ use crate::host::try_together;
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{manifest, options, own_flags, upload_configuration};
+use crate::kubeadm::reconfigure::upload_configuration;
+use crate::kubeadm::{manifest, options, own_flags};
 use crate::node::service::member_list;
 use crate::verb::*;
 

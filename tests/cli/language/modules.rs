@@ -77,7 +77,7 @@ fn a_run_can_be_resumed_without_its_playbook_and_modules() {
 fn doc_prints_the_source_of_a_shipped_module() {
     let kup = Kup::new();
     let text = kup.run("doc std/kubeadm --source").exits(0).stdout;
-    assert_eq!(text.trim_end(), include_str!("../../../stdlib/src/kubeadm/kubeadm.kup").trim_end());
+    assert_eq!(text.trim_end(), include_str!("../../../stdlib/src/kubeadm/upgrade/kubeadm.kup").trim_end());
     assert_eq!(kup.run("doc upgrade worker --source").exits(0).stdout, text);
     kup.run("doc std/etcd").exits(0).prints("etcd snapshot");
     kup.run("doc std/etdc --source").exits(2).says("kup ships no playbook `std/etdc`");

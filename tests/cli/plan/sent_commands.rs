@@ -95,7 +95,7 @@ fn a_run_shows_each_command_with_its_node_and_its_result() {
     assert!(sent(&events).iter().any(|event| event["command"].as_str().unwrap().starts_with("kup-pull ")));
     kup.run("doc kup-pull")
         .exits(0)
-        .prints(include_str!("../../../stdlib/src/kubeadm/pull.sh").lines().last().unwrap());
+        .prints(include_str!("../../../stdlib/src/kubeadm/upgrade/pull.sh").lines().last().unwrap());
 }
 
 #[test]

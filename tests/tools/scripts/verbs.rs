@@ -46,7 +46,7 @@ fn only_a_whole_snapshot_ends_with_its_hash() {
 #[test]
 fn the_pull_of_images_stops_at_the_first_failure() {
     let crictl = r#"crictl() { [ "$2" != bad ] || { echo denied >&2; return 3; }; echo "$1 [$2]"; }"#;
-    let pull = script("stdlib/src/kubeadm/pull.sh");
+    let pull = script("stdlib/src/kubeadm/upgrade/pull.sh");
     let code = format!("{crictl}; {pull}");
     for sh in shells() {
         assert_eq!(sh.ask(&code, &["a:1", "b *"]), "pulls a:1\npull [a:1]\npulls b *\npull [b *]\n");
@@ -82,7 +82,7 @@ fn the_log_of_a_pod_has_the_ends_of_its_recent_files_in_their_order() {
 #[test]
 fn the_logs_of_etcd_show_why_it_refuses_old_data() {
     const REFUSAL: &str = "stderr F detected disallowed custom content in v2store\n";
-    let code = script("stdlib/src/kubeadm/etcd_log.sh").replace("/var/log/pods", "pods");
+    let code = script("stdlib/src/kubeadm/upgrade/etcd_log.sh").replace("/var/log/pods", "pods");
     for sh in shells() {
         let without_logs = sh.run(&code, &[]);
         assert_eq!(without_logs.stdout + &without_logs.stderr, "");

@@ -120,7 +120,7 @@ enum Missing {
 }
 
 /// Returns the images that a node has, or `None` if it has no crictl.
-pub(super) async fn stored(host: &Host) -> Result<Option<Vec<String>>> {
+pub(crate) async fn stored(host: &Host) -> Result<Option<Vec<String>>> {
     let output = host.run(Command::read(LIST).as_root()).await?;
     if failure::is_missing(&output) {
         return Ok(None);
@@ -171,7 +171,7 @@ async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubeadm::download_packages::DownloadPackages;
+    use crate::kubeadm::upgrade::download_packages::DownloadPackages;
     use crate::testing::fixture::Fixture;
 
     fn images(kept: Json, version: &str) -> String {

@@ -11,8 +11,9 @@ use crate::components::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, SETTING};
 use crate::finding::IMAGE_REGISTRY;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
+use crate::kubeadm::registry;
 use crate::kubeadm::upgrade::Component;
-use crate::kubeadm::{download_images, registry};
+use crate::kubeadm::upgrade::download_images;
 use crate::release;
 use crate::verb::*;
 

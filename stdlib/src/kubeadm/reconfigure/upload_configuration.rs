@@ -3,7 +3,8 @@
 
 use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfiguration, differences};
 use crate::components::yaml::yaml;
-use crate::kubeadm::{ask_kubeadm, change_file};
+use crate::kubeadm::ask_kubeadm;
+use crate::kubeadm::reconfigure::change_file;
 use crate::release::removed_flags;
 use crate::verb::*;
 
@@ -220,7 +221,7 @@ mod tests {
 
     /// Returns a step in a cluster with a control plane node, whose kubeadm accepts everything.
     fn with_kubeadm(fixture: Fixture) -> (Fixture, Context) {
-        let script = runtime::shell_script::code(include_str!("../packages/ask.sh"));
+        let script = runtime::shell_script::code(include_str!("../../packages/ask.sh"));
         let command = format!("sh -c {script} kup-ask kubeadm kubeadm config validate --config /dev/stdin");
         let fixture = fixture.says(&command, "ok\n");
         let mut cx = fixture.step(&[from()]);

@@ -3,7 +3,8 @@
 
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::options::{Options, Upgrade};
-use crate::kubeadm::{download_images, restore_static_pods, upgrade};
+use crate::kubeadm::upgrade::download_images;
+use crate::kubeadm::{restore_static_pods, upgrade};
 use crate::verb::*;
 
 /// What the undo state has besides the manifests: the ClusterConfiguration, and its annotation.

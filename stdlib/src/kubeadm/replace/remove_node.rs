@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
 
-use crate::kubeadm::join_node::KUBELET;
+use crate::kubeadm::replace::join_node::KUBELET;
 use crate::verb::*;
 
 const WHAT: &str = "`kubeadm reset`";

@@ -9,7 +9,8 @@ use k8s_openapi::api::core::v1 as core;
 use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
 use crate::components::yaml::yaml;
 use crate::host::runtimes::Runtime;
-use crate::kubeadm::{options, patches, warnings, write_static_pods};
+use crate::kubeadm::reconfigure::write_static_pods;
+use crate::kubeadm::{options, patches, warnings};
 use crate::verb::*;
 
 /// The file with the join configuration. It is in /run, so that a reboot deletes it if kup cannot.

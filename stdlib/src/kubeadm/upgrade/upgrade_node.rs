@@ -4,9 +4,8 @@
 
 use crate::components::settings::Kubelet;
 use crate::host::windows;
-use crate::kubeadm::kubelet_files::KubeletFiles;
+use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
 use crate::kubeadm::options::{Options, Upgrade};
-use crate::kubeadm::write_kubelet_configuration::CONFIG;
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
 use crate::release::removed_flags;
 use crate::verb::*;

@@ -10,7 +10,7 @@ use crate::components::component::SERVER;
 use crate::host::quote::in_one_shell;
 use crate::kubeadm::options::{KEEP_ETCD, Options};
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::smooth::ServerChange;
+use crate::kubeadm::upgrade::smooth::ServerChange;
 use crate::kubeadm::{etcd_servers, expected_pod};
 use crate::node::service::member_list::{self, PATCHES};
 use crate::verb::*;

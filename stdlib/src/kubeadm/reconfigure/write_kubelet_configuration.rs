@@ -2,15 +2,13 @@
 //! the cluster, and restarts the kubelet, because it only reads the file when it starts.
 
 use crate::components::configuration::KUBELET;
+use crate::kubeadm::kubelet_files::CONFIG;
 use crate::kubeadm::{options, patches, warnings};
 use crate::node::restart_kubelet::RestartKubelet;
 use crate::verb::*;
 
-/// The configuration of the kubelet, as kubeadm writes it.
-pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
-
 /// Reads this file. Fails if the node does not have it.
-pub(super) async fn current(host: &Host) -> Result<String> {
+pub(crate) async fn current(host: &Host) -> Result<String> {
     let hint = "its kubelet was not set up by kubeadm; keep the node out of this step";
     let missing = || Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint);
     host.read(CONFIG).await?.ok_or_else(missing)

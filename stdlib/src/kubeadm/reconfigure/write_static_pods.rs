@@ -153,7 +153,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress> {
 }
 
 /// Writes the file that each `kubeadm init phase` needs on a control plane node, and returns its path.
-pub(super) async fn write_configuration(
+pub(crate) async fn write_configuration(
     cx: &Context,
     host: &Host,
     kept: &StoredConfiguration,
@@ -181,7 +181,7 @@ async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) ->
 }
 
 /// Returns the address and the port that the API server of a node advertises.
-pub(super) async fn api_endpoint(host: &Host) -> Result<SocketAddr> {
+pub(crate) async fn api_endpoint(host: &Host) -> Result<SocketAddr> {
     let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
     let flags = settings::flags_of(SERVER, &pod);
     let Some(address) = flags.get("advertise-address").and_then(|address| address.parse().ok()) else {

@@ -1,7 +1,10 @@
-//! Shared code of the kubeadm verbs: it reads the versions of a control plane node, and runs kubeadm as a detached command.
+//! Upgrades a cluster (`kubeadm.kup`). The verbs share this code, which reads the versions of a control plane node and runs
+//! kubeadm as a detached command.
 
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::{Verb, verb};
 
+use crate::checks::check;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
 use crate::components::installers;
@@ -9,16 +12,53 @@ use crate::host::background::Unit;
 use crate::host::cause::{decisive_line, quoted};
 use crate::host::pod_log;
 use crate::kubeadm::options::{self, Options, Upgrade};
-use crate::kubeadm::{addons, emulation, etcd_last, installer, set_version, smooth, warnings};
+use crate::kubeadm::warnings::KeepWarnings;
+use crate::kubeadm::{emulation, installer, set_version, warnings};
 use crate::node::service::old_server::{self, OldServer};
+use crate::packages::files::{self, BySource};
 use crate::scripts;
 use crate::verb::*;
+
+pub(crate) mod addons;
+mod ask_kubelet;
+mod certs_renew;
+mod check_way_back;
+pub(super) mod download_images;
+mod download_packages;
+mod etcd_last;
+mod etcd_patch;
+pub(crate) mod smooth;
+mod upgrade_apply;
+mod upgrade_node;
+mod upgrade_plan;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
 const VERSIONED: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// The phase of kubeadm that writes the DaemonSet kube-proxy and its configuration.
 const PROXY_PHASE: &str = "addon/kube-proxy";
+
+/// Returns the actions of the native verbs.
+pub(super) fn verbs() -> Vec<Verb> {
+    vec![
+        check("check way back", |cx| Box::pin(check_way_back::check(cx))),
+        verb(
+            "download packages",
+            ask_kubelet::ThenAskKubelet(BySource {
+                packages: download_packages::DownloadPackages,
+                files: files::DownloadFiles,
+            }),
+        ),
+        verb("download images", download_images::DownloadImages),
+        check("check etcd patch", |cx| Box::pin(etcd_patch::check(cx))),
+        verb("download etcd patch", etcd_patch::DownloadPatch),
+        verb("patch etcd member", etcd_patch::PatchMember),
+        verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),
+        verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),
+        verb("kubeadm upgrade node", upgrade_node::KubeadmNode),
+        verb("certs renew", KeepWarnings(certs_renew::CertsRenew)),
+    ]
+}
 
 /// More attempts than a step has, even if its run was resumed several times.
 const MOST_ATTEMPTS: u32 = 16;

@@ -6,8 +6,8 @@
 
 use crate::host::binary::version_of;
 use crate::host::{FOLDER, freshness};
-use crate::kubeadm::kubelet_files::KubeletFiles;
-use crate::kubeadm::write_kubelet_configuration::{CONFIG, current};
+use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
+use crate::kubeadm::reconfigure::write_kubelet_configuration::current;
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
 

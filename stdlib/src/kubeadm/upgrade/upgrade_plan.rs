@@ -4,7 +4,8 @@
 use indexmap::IndexSet;
 
 use crate::kubeadm::options::Options;
-use crate::kubeadm::{addons, warnings};
+use crate::kubeadm::upgrade::addons;
+use crate::kubeadm::warnings;
 use crate::verb::*;
 
 pub(crate) struct KubeadmPlan;
