@@ -2,6 +2,7 @@
 //! that prepare one. The run probes each step again when its turn comes.
 
 mod attached;
+mod node_tests;
 mod on_change;
 mod order;
 mod preparations;
@@ -18,7 +19,7 @@ use self::on_change::OnChange;
 use self::order::{Order, Sweep, number};
 use self::reopened::Places;
 pub(crate) use self::unplanned::unplanned_steps;
-use super::expand::changes_node;
+use super::step::changes_node;
 use super::{Plan, Step, StepId, Work};
 use crate::check::{self, Check};
 use crate::claim::{ANY, Claim, Name};
@@ -108,7 +109,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         step.work = work;
     }
 
-    super::node_tests::expect_before_returns(plan);
+    node_tests::expect_before_returns(plan);
 
     // Record the claims that hold already, and the checks that fail now but get another try after a change.
     plan.holds = holding(plan, probes);

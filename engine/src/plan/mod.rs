@@ -3,41 +3,32 @@
 //!
 //! The vertices are the steps, and the beginning and end of each scope. `a { b }` becomes
 //! `Open(a) -> b -> Close(a)`, so a barrier over 500 lanes needs 500 edges instead of 500 x 500.
+//!
+//! `build/` has the passes that make a plan, and `expected_work/` those that predict its work. The other files describe a
+//! finished plan.
 
-mod attach;
 mod attachments;
 mod branch;
 mod build;
-mod claims;
 mod digest;
-mod each;
-mod edges;
-mod effective_undo;
-mod effects;
-mod expand;
+mod drains;
 mod expected_work;
 mod gates;
-mod hooks;
 mod lanes;
-mod missing_facts;
 mod new_settings;
-mod node_settings;
-mod node_tests;
 mod old_plans;
 mod overlap;
 mod own_refusal;
 mod pairs;
-mod policies;
+mod placeholders;
 mod pools;
 mod question;
-mod recovery;
 mod repeated;
 mod scope;
 mod serialize;
 pub mod service;
 mod show;
 mod spare_places;
-mod stale_facts;
 mod step;
 mod triggers;
 mod undo;
@@ -60,18 +51,16 @@ use crate::applications::Settings;
 use crate::claim::Claim;
 use crate::problem::Accepted;
 
-pub use self::attachments::{
-    AttachedBlock, Attachment, IdleLine, OwnValue, own_values, unmatched_attachments,
-};
+pub use self::attachments::{AttachedBlock, Attachment, IdleLine, OwnValue, own_values};
 pub use self::branch::Branch;
-pub use self::build::{USUAL_ADVICE, build, durations};
+pub(crate) use self::build::refuse_missing_facts;
+pub use self::build::{USUAL_ADVICE, build, durations, unmatched_attachments};
 pub use self::digest::{LocalFiles, digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, expect_work};
-pub use self::hooks::{fill, fill_line};
-pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
 pub(crate) use self::pairs::{Pair, Pairs};
+pub use self::placeholders::{fill, fill_line};
 pub(crate) use self::pools::Limits;
 pub use self::pools::{Group, Pool, Pools};
 pub use self::question::Question;

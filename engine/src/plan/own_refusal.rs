@@ -1,31 +1,15 @@
 //! An `emptydir=refuse` that the user has written is stronger than an accepted loss of data. The default is not.
 
-use dsl::program::{self, ExprKind};
 use dsl::value::Value;
 
-use super::build::Draft;
-use super::{Plan, Step, StepId};
+use super::{Plan, Step};
 use crate::problem::Accepted;
 
-const SETTING: &str = "emptydir";
-const REFUSE: &str = "refuse";
+pub(super) const SETTING: &str = "emptydir";
+pub(super) const REFUSE: &str = "refuse";
 
 /// The kind of the finding with which a user accepts the loss.
 const DATA_LOSS: &str = "data-loss";
-
-impl Draft<'_> {
-    /// Records the drains of a call that has this argument. They are among the steps from the index `first` on.
-    pub(super) fn note_refusal(&mut self, call: &program::Step, first: usize) {
-        let Some(index) = self.task(call).params.iter().position(|param| param.name == SETTING) else {
-            return;
-        };
-        if matches!(&call.args[index].kind, ExprKind::Literal(value) if value.as_text() == Some(REFUSE)) {
-            let drains: Vec<StepId> =
-                self.plan.ids().skip(first).filter(|id| self.plan.step(*id).drains()).collect();
-            self.plan.refusing_drains.extend(drains);
-        }
-    }
-}
 
 impl Plan {
     /// Returns the names of the accepted findings that count for a step. `later` are those that were accepted during the run.

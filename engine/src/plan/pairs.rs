@@ -7,7 +7,7 @@ use dsl::program::Kind;
 use dsl::value::Value;
 use indexmap::IndexMap;
 
-use super::effective_undo::does_the_same;
+use super::undo::does_the_same;
 use super::{Plan, ScopeId, Step, StepId, service};
 
 /// A step, and the later one that ends its effect.

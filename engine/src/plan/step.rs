@@ -250,3 +250,11 @@ pub struct UndoStep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claims: Option<UndoClaims>,
 }
+
+/// Returns whether a verb with this effect may change its node.
+pub(super) fn changes_node(effect: Effect) -> bool {
+    match effect {
+        Effect::ChangesNode | Effect::DisruptsNode => true,
+        Effect::Reads | Effect::ChangesCluster | Effect::ChangesHere | Effect::Decides => false,
+    }
+}

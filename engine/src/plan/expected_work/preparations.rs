@@ -18,7 +18,7 @@ use std::collections::HashSet;
 
 use super::{Expectation, StepFacts};
 use crate::claim::Name;
-use crate::plan::expand::changes_node;
+use crate::plan::step::changes_node;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
 
 impl Expectation<'_> {

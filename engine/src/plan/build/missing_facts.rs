@@ -9,7 +9,7 @@ use dsl::partial_eval::simplify;
 use dsl::program::{Expr, ExprKind, Func};
 use dsl::value::{Type, Value};
 
-use super::build::plan_error;
+use super::plan_error;
 
 /// Fails if a value would be `none` because of a missing fact, or a text or a list with this `none`. Only a value of an
 /// optional type can be `none`.

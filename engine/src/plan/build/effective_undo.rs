@@ -5,11 +5,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::Kind;
 use dsl::value::Value;
 
-use super::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
 use crate::claim::Name;
+use crate::plan::undo::{does_the_same, has_undo, is_users};
+use crate::plan::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
 
 /// Words of commands that load the current configuration.
 const RESTART_VERBS: &[&str] = &[
@@ -58,40 +59,6 @@ pub(super) fn pass(plan: &mut Plan) {
     }
 }
 
-impl Plan {
-    /// Returns whether the undo of a step needs the drain and the waits of its lane. kup's other verbs verify their own undos.
-    pub fn needs_replay(&self, id: StepId) -> bool {
-        let step = self.step(id);
-        let is_own = is_users(self, step) || !step.undo_after.is_empty();
-        is_own && has_undo(step) && !self.takes_out(id) && !self.brings_back(id)
-    }
-}
-
-impl Step {
-    /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
-    pub(crate) fn is_health_wait(&self) -> bool {
-        self.effect == Effect::Reads && matches!(self.args.get("scope"), Some(Value::Word(_)))
-    }
-
-    /// Returns whether the step waits for a state, with a verb or by repeating a command.
-    pub fn is_wait(&self) -> bool {
-        let polls = self.kind == Kind::Query && (self.args.contains_key("every") || self.own_retry);
-        self.undo == Undo::Nothing && (self.kind == Kind::Wait || self.is_health_wait() || polls)
-    }
-}
-
-/// Returns whether only the user knows what a step affects.
-fn is_users(plan: &Plan, step: &Step) -> bool {
-    let restarts_service =
-        step.kind == Kind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
-    let is_script = step.can_change() && plan.scripts.contains_key(&step.action);
-    step.is_custom() || step.kind == Kind::Object || restarts_service || is_script
-}
-
-fn has_undo(step: &Step) -> bool {
-    matches!(step.undo, Undo::Itself | Undo::Steps(_))
-}
-
 fn is_reboot(step: &Step) -> bool {
     Name::Kernel.is_in(&step.ensures) && step.args.contains_key("always")
 }
@@ -130,16 +97,6 @@ fn only_restarts(line: &str) -> bool {
         }
     }
     restarts
-}
-
-pub(super) fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
-    let is_incidental = |name: &str| matches!(name, "always" | "stopped" | "unless" | "sensitive");
-    let is_same =
-        |(name, value): (&String, &Value)| is_incidental(name) || undo.args.get(name) == Some(value);
-    undo.action == step.action
-        && undo.node == step.node
-        && undo.later == step.later
-        && step.args.iter().all(is_same)
 }
 
 fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use dsl::program::{self, Kind};
 
-use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
-use super::{Plan, Work, service};
+use super::{Draft, Frame};
 use crate::claim::{Claim, Name};
+use crate::plan::{Plan, service};
 
 /// What the steps so far have done to the nodes.
 #[derive(Default)]
@@ -79,26 +79,6 @@ impl<'p> Draft<'p> {
         // Unlike a test that the user has written, it needs a reason to run.
         for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == Kind::NodeTest) {
             step.follows.push(changed.clone());
-        }
-    }
-}
-
-/// Lets a test run if its node returns to service, although this run does not change it. An earlier run has changed it then.
-pub(super) fn expect_before_returns(plan: &mut Plan) {
-    let mut returned: HashSet<String> = HashSet::new();
-    for step in plan.steps.iter_mut().rev() {
-        if let Some(node) = service::returned(step) {
-            if step.work.is_wanted() {
-                returned.insert(node.to_string());
-            } else {
-                returned.remove(node);
-            }
-        }
-
-        let precedes_return = step.tested_node().is_some_and(|node| returned.remove(node));
-        if precedes_return && matches!(step.work, Work::Unused(_)) {
-            step.work = Work::Runs;
-            step.follows.clear();
         }
     }
 }

@@ -9,12 +9,12 @@ use dsl::eval::FIRST_SETTING;
 use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
 use dsl::value::Value;
 
-use super::build::{Draft, Frame, plan_error};
 use super::effects::{Line, Source};
 use super::expand::{Place, is_node_param, node_in};
 use super::policies::Policies;
-use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, Step, Undo, service};
+use super::{Draft, Frame, plan_error};
 use crate::inventory::Inventory;
+use crate::plan::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, Step, Undo, service};
 
 /// The scopes of a plan that take nodes out of service, by their keys. Only a whole lane shows this, so they come from an
 /// earlier expansion.

@@ -4,8 +4,8 @@
 use dsl::code;
 use petgraph::algo::toposort;
 
-use super::build::{Draft, plan_error};
-use super::{Plan, ScopeId, ScopeKind, Vertex};
+use super::{Draft, plan_error};
+use crate::plan::{Plan, ScopeId, ScopeKind, Vertex};
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     connect_blocks(&mut draft.plan);

@@ -6,9 +6,9 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::code;
 
-use super::build::{Draft, FactsRead, plan_error};
-use super::{Plan, ScopeId, StepId};
+use super::{Draft, FactsRead, plan_error};
 use crate::claim::ANY;
+use crate::plan::{Plan, ScopeId, StepId};
 
 /// Reports each condition or set that reads a fact of a node which an earlier step changes.
 pub(super) fn pass(draft: &mut Draft<'_>) {

@@ -9,9 +9,9 @@ use dsl::program::Kind;
 use dsl::value::Value;
 use indexmap::{IndexMap, IndexSet};
 
-use super::build::plan_error;
 use super::effects::PartialSet;
-use super::{IdleLine, Plan, Step};
+use super::plan_error;
+use crate::plan::{IdleLine, Plan, Step};
 
 type Arguments = Arc<IndexMap<String, Value>>;
 

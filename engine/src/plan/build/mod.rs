@@ -1,6 +1,28 @@
 //! Builds the plan from a program, an inventory and the values of the parameters. This code is pure: the same
 //! inputs always give the same plan.
 
+mod attach;
+mod claims;
+mod each;
+mod edges;
+mod effective_undo;
+mod effects;
+mod expand;
+mod hooks;
+mod missing_facts;
+mod node_settings;
+mod node_tests;
+mod overlap;
+mod own_refusal;
+mod policies;
+mod pools;
+mod question;
+mod recovery;
+mod stale_facts;
+mod triggers;
+mod undo;
+mod unmatched;
+
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -20,22 +42,22 @@ use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
-use super::attach::Outages;
-use super::effects::{Effects, PartialSet, Source};
-use super::expand::Place;
-use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::node_tests::Untested;
-use super::policies::{self, Policies};
-use super::{
-    Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, effective_undo, expand, hooks,
-    node_settings, pools, stale_facts, triggers,
-};
+use self::attach::Outages;
+use self::effects::{Effects, PartialSet, Source};
+use self::expand::Place;
+use self::missing_facts::none_in_text;
+use self::node_tests::Untested;
+use self::policies::Policies;
+use super::{Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work};
 use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
 use crate::inventory::Inventory;
 
+pub(crate) use self::missing_facts::refuse_missing_facts;
+pub use self::unmatched::unmatched_attachments;
+
 /// The result of planning a part of a playbook.
-pub(super) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
+type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 
 /// Expands a program over an inventory. `params` are the values of [`Program::params`]. On failure, it returns all errors at once.
 pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Result<Plan, Vec<Diagnostic>> {
@@ -158,23 +180,23 @@ fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
 }
 
 /// A plan that is being built.
-pub(super) struct Draft<'p> {
-    pub(super) program: &'p Program,
-    pub(super) cluster: Cluster<'p>,
-    pub(super) plan: Plan,
+struct Draft<'p> {
+    program: &'p Program,
+    cluster: Cluster<'p>,
+    plan: Plan,
     /// The scope of each stage of the program.
-    pub(super) stages: Vec<ScopeId>,
+    stages: Vec<ScopeId>,
     /// The facts about nodes that conditions and sets have read, in the order of the plan.
-    pub(super) facts_read: Vec<FactsRead>,
+    facts_read: Vec<FactsRead>,
     /// The values of the parameters and settings, by their IDs.
     params: &'p [Value],
-    pub(super) outages: Outages,
-    pub(super) effects: Effects,
-    pub(super) untested: Untested,
+    outages: Outages,
+    effects: Effects,
+    untested: Untested,
     /// The settings for applications that attachments give to nodes.
-    pub(super) node_settings: BTreeMap<String, NodeSettings>,
+    node_settings: BTreeMap<String, NodeSettings>,
     /// Whether a loop, a call or an attachment chooses the batch of workers.
-    pub(super) has_own_batch: bool,
+    has_own_batch: bool,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -182,22 +204,22 @@ pub(super) struct Draft<'p> {
 
 /// The values that the expressions of a stage, a lane or a task can use.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Frame {
-    pub(super) locals: Vec<Value>,
+struct Frame {
+    locals: Vec<Value>,
     /// The slots that depend on earlier results and have no value yet.
-    pub(super) later: Vec<(u32, Expr)>,
-    pub(super) here: Option<String>,
+    later: Vec<(u32, Expr)>,
+    here: Option<String>,
     /// The values of all parameters and settings, if an argument or an attachment has changed one of them.
-    pub(super) settings: Option<Rc<[Value]>>,
+    settings: Option<Rc<[Value]>>,
     /// The lines of attachments from which settings have their values. The last one for a setting counts.
-    pub(super) sources: Vec<Source>,
+    sources: Vec<Source>,
     /// Whether attachments match nothing here, as in hooks and in attached steps.
-    pub(super) has_no_points: bool,
+    has_no_points: bool,
 }
 
 impl Frame {
     /// Creates a frame inside this one, with the given arguments and number of slots.
-    pub(super) fn inner(&self, args: Args, slots: u32) -> Frame {
+    fn inner(&self, args: Args, slots: u32) -> Frame {
         let Args { known: mut locals, later } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
         Frame {
@@ -211,12 +233,12 @@ impl Frame {
     }
 
     /// Returns the settings that wait for the result of a step, by their slots.
-    pub(super) fn waiting_settings(&self) -> impl Iterator<Item = (u32, Expr)> {
+    fn waiting_settings(&self) -> impl Iterator<Item = (u32, Expr)> {
         self.later.iter().filter(|(slot, _)| *slot >= FIRST_SETTING).cloned()
     }
 
     /// Puts the result of a step or a task into a slot.
-    pub(super) fn bind(&mut self, slot: u32, given: Expr) {
+    fn bind(&mut self, slot: u32, given: Expr) {
         match self.later.binary_search_by_key(&slot, |(slot, _)| *slot) {
             Ok(at) => self.later[at].1 = given,
             Err(at) => self.later.insert(at, (slot, given)),
@@ -224,7 +246,7 @@ impl Frame {
     }
 
     /// Puts the element of a lane into its slot.
-    pub(super) fn set_element(&mut self, slot: u32, element: Value) {
+    fn set_element(&mut self, slot: u32, element: Value) {
         if let Value::Node(name) = &element {
             self.here = Some(name.clone());
         }
@@ -236,16 +258,16 @@ impl Frame {
 
 /// The arguments of a call.
 #[derive(Clone, Default)]
-pub(super) struct Args {
+struct Args {
     /// The values, in the order of the parameters. Arguments that depend on earlier results are `none`.
-    pub(super) known: Vec<Value>,
+    known: Vec<Value>,
     /// The arguments that depend on earlier results, each with the index of its parameter.
-    pub(super) later: Vec<(u32, Expr)>,
+    later: Vec<(u32, Expr)>,
 }
 
 impl Args {
     /// Returns the arguments by parameter: the known ones, and those that depend on earlier results.
-    pub(super) fn by_name(self, task: &Task) -> (Arc<IndexMap<String, Value>>, IndexMap<String, Expr>) {
+    fn by_name(self, task: &Task) -> (Arc<IndexMap<String, Value>>, IndexMap<String, Expr>) {
         let known = task.params.iter().map(|param| param.name.clone()).zip(self.known).collect();
         let later = self.later.into_iter();
         let later = later.map(|(slot, expr)| (task.params[slot as usize].name.clone(), expr));
@@ -254,15 +276,15 @@ impl Args {
 }
 
 /// The facts about nodes that one condition or set has read.
-pub(super) struct FactsRead {
+struct FactsRead {
     /// The number of steps before it, in the order of the plan.
-    pub(super) steps: usize,
+    steps: usize,
     /// The stage that contains it.
-    pub(super) stage: ScopeId,
+    stage: ScopeId,
     /// Pairs of a node and one of its facts.
-    pub(super) facts: Vec<(String, String)>,
+    facts: Vec<(String, String)>,
     /// Where it was written.
-    pub(super) span: Span,
+    span: Span,
 }
 
 impl<'p> Draft<'p> {
@@ -336,34 +358,34 @@ impl<'p> Draft<'p> {
     }
 
     /// Evaluates an expression, and records an error as a finding.
-    pub(super) fn eval(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
+    fn eval(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
         self.keep(self.eval_in(expr, frame))
     }
 
     /// Evaluates an expression.
-    pub(super) fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value> {
+    fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value> {
         self.effects.read(expr, frame);
         eval(expr, &self.env(frame))
     }
 
     /// Evaluates an expression whose value does not get into the plan, and records an error as a finding.
-    pub(super) fn eval_unused(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
+    fn eval_unused(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
         self.keep(eval(expr, &self.env(frame)))
     }
 
     /// Evaluates the parts of an expression that are already known.
-    pub(super) fn simplify(&self, expr: &Expr, frame: &Frame) -> Result<Expr> {
+    fn simplify(&self, expr: &Expr, frame: &Frame) -> Result<Expr> {
         self.effects.read(expr, frame);
         simplify(expr, &self.env(frame))
     }
 
     /// Returns the task of a call.
-    pub(super) fn task(&self, call: &Call) -> &'p Task {
+    fn task(&self, call: &Call) -> &'p Task {
         &self.program.tasks[call.task.0 as usize]
     }
 
     /// Evaluates the arguments of a call. Returns the first error.
-    pub(super) fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
+    fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
         self.read_arguments(call, frame);
         let mut args = Args { known: Vec::with_capacity(call.args.len()), later: Vec::new() };
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
@@ -373,7 +395,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Evaluates the next argument of a call. `ty` is the type of its parameter.
-    pub(super) fn add_arg(&mut self, args: &mut Args, arg: &Expr, ty: &Type, frame: &Frame) -> Result<()> {
+    fn add_arg(&mut self, args: &mut Args, arg: &Expr, ty: &Type, frame: &Frame) -> Result<()> {
         let env = self.env(frame);
         refuse_missing_facts(arg, ty, &env)?;
         let none = none_in_text(arg, &env);
@@ -407,12 +429,12 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the values of the parameters and settings in a frame.
-    pub(super) fn settings<'e>(&'e self, frame: &'e Frame) -> &'e [Value] {
+    fn settings<'e>(&'e self, frame: &'e Frame) -> &'e [Value] {
         frame.settings.as_deref().unwrap_or(self.params)
     }
 
     /// Returns the settings of a frame, with other values for some of them.
-    pub(super) fn changed_settings(&self, frame: &Frame, changed: Vec<(u32, Value)>) -> Option<Rc<[Value]>> {
+    fn changed_settings(&self, frame: &Frame, changed: Vec<(u32, Value)>) -> Option<Rc<[Value]>> {
         if changed.is_empty() {
             return frame.settings.clone();
         }
@@ -422,7 +444,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the frame for the steps of a task. An argument replaces the setting that is the default of its parameter.
-    pub(super) fn frame_of_task(&self, call: &Call, args: Args, slots: u32, outer: &Frame) -> Frame {
+    fn frame_of_task(&self, call: &Call, args: Args, slots: u32, outer: &Frame) -> Frame {
         let task = self.task(call);
         let values = self.settings(outer);
         let settings =
@@ -444,17 +466,17 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the maintenance window of some policies.
-    pub(super) fn window(&self, policies: &Policies<'_>) -> Option<String> {
+    fn window(&self, policies: &Policies<'_>) -> Option<String> {
         policies.window(self.params)
     }
 
     /// Returns whether a policy replaces the window of the outer blocks.
-    pub(super) fn sets_window(&self, policy: &Policy) -> bool {
+    fn sets_window(&self, policy: &Policy) -> bool {
         policies::sets_window(policy, self.params)
     }
 
     /// Evaluates an expression of a verb's header, with the arguments of a call.
-    pub(super) fn eval_header<'e>(
+    fn eval_header<'e>(
         &'e self,
         expr: &'e Expr,
         args: &'e [Value],
@@ -465,13 +487,13 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns whether a line of a verb's header applies to the arguments of a call. `when` is its condition.
-    pub(super) fn applies(&self, when: &Option<Expr>, args: &[Value], here: Option<&str>) -> Result<bool> {
+    fn applies(&self, when: &Option<Expr>, args: &[Value], here: Option<&str>) -> Result<bool> {
         let Some(when) = when else { return Ok(true) };
         Ok(*self.eval_header(when, args, here)? == Value::Bool(true))
     }
 
     /// Evaluates an expression that decides the shape of the plan, and records the facts about nodes that it reads.
-    pub(super) fn decide(&mut self, expr: &Expr, frame: &Frame, stage: ScopeId) -> Option<Value> {
+    fn decide(&mut self, expr: &Expr, frame: &Frame, stage: ScopeId) -> Option<Value> {
         self.cluster.read.borrow_mut().clear();
         let value = self.eval(expr, frame);
         let facts: Vec<(String, String)> = self.cluster.read.take().into_iter().collect();
@@ -482,12 +504,12 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the value, or records the error as a finding.
-    pub(super) fn keep<T>(&mut self, result: Result<T>) -> Option<T> {
+    fn keep<T>(&mut self, result: Result<T>) -> Option<T> {
         result.map_err(|finding| self.find(finding)).ok()
     }
 
     /// Adds the approval that a policy requires before a step or a scope.
-    pub(super) fn ask(&mut self, policy: &Policy, frame: &Frame, gate: Gate) {
+    fn ask(&mut self, policy: &Policy, frame: &Frame, gate: Gate) {
         let question = policy.approve.as_deref().and_then(|question| self.eval(question, frame));
         if let Some(question) = question.filter(|question| *question != Value::None) {
             let asked = self.plan.approvals.entry(gate).or_default();
@@ -500,14 +522,14 @@ impl<'p> Draft<'p> {
     }
 
     /// Adds a finding. Several lanes with the same finding report it only once.
-    pub(super) fn find(&mut self, finding: Diagnostic) {
+    fn find(&mut self, finding: Diagnostic) {
         if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }
     }
 
     /// Returns a unique key for a step or a scope with this name. It begins with the key of the stage or lane of a place.
-    pub(super) fn key_in(&mut self, place: &Place<'_>, name: &str) -> String {
+    fn key_in(&mut self, place: &Place<'_>, name: &str) -> String {
         let prefix = &self.plan.scope(place.prefix).key;
         let mut key = String::with_capacity(prefix.len() + 1 + name.len());
         key.push_str(prefix);
@@ -536,7 +558,7 @@ impl<'p> Draft<'p> {
 }
 
 /// Creates a diagnostic about the plan.
-pub(super) fn plan_error(
+fn plan_error(
     code: &'static str,
     span: Option<Span>,
     message: impl Into<String>,
@@ -555,10 +577,10 @@ pub(super) fn plan_error(
 }
 
 /// The inventory with its node sets computed once, because every lane needs them.
-pub(super) struct Cluster<'p> {
-    pub(super) inventory: &'p Inventory,
+struct Cluster<'p> {
+    inventory: &'p Inventory,
     /// The number of workers in each pool.
-    pub(super) pool_sizes: HashMap<String, usize>,
+    pool_sizes: HashMap<String, usize>,
     sets: [(Set, Value); 4],
     /// The facts that a verb of the program can change.
     changing: HashSet<&'p str>,

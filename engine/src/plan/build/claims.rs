@@ -6,12 +6,12 @@ use std::fmt::Write;
 use dsl::program::{self, Header};
 use dsl::value::Value;
 
-use super::build::{Draft, Frame, Result};
-use super::expand::changes_node;
-use super::{ScopeId, ScopeKind, Step, UndoClaims};
+use super::{Draft, Frame, Result};
 use crate::claim::{ANY, Claim, Name};
 use crate::component::components;
 use crate::inventory::Inventory;
+use crate::plan::step::changes_node;
+use crate::plan::{ScopeId, ScopeKind, Step, UndoClaims};
 
 impl Draft<'_> {
     /// Returns the claims of a header for these arguments. A verb that changes its `node` also ensures `changed(node)`.

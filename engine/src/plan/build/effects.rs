@@ -12,11 +12,11 @@ use dsl::span::Span;
 use dsl::value::{Value, duration};
 use indexmap::{IndexMap, IndexSet};
 
-use super::attachments::{ALLOW, IdleLine, OwnValue};
-use super::build::{Draft, Frame, plan_error};
 use super::policies::{self, Policies};
-use super::{Step, names};
+use super::unmatched::ALLOW;
+use super::{Draft, Frame, plan_error};
 use crate::claim::Name;
+use crate::plan::{IdleLine, OwnValue, Step, names};
 
 /// A line in the block of an attachment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

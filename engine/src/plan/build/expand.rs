@@ -5,15 +5,15 @@ use std::rc::Rc;
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
-use dsl::program::{self, Block, Effect, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam};
+use dsl::program::{self, Block, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam};
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
 use super::attach::{Matches, Outages};
-use super::build::{Args, Draft, Frame, plan_error};
 use super::policies::Policies;
-use super::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
+use super::{Args, Draft, Frame, plan_error};
 use crate::claim::Claim;
+use crate::plan::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
 pub(super) const DEEPEST: usize = 64;
@@ -568,14 +568,6 @@ pub(super) fn node_in(value: &Value) -> Option<String> {
     match value {
         Value::Node(name) if name != LOCAL => Some(name.clone()),
         _ => None,
-    }
-}
-
-/// Returns whether a verb with this effect may change its node.
-pub(super) fn changes_node(effect: Effect) -> bool {
-    match effect {
-        Effect::ChangesNode | Effect::DisruptsNode => true,
-        Effect::Reads | Effect::ChangesCluster | Effect::ChangesHere | Effect::Decides => false,
     }
 }
 

@@ -1,17 +1,15 @@
 //! Adds the step that waits for the applications of a drained node. Each playbook gets it, at the end of the lane or stage that
 //! returns the node. So the steps after an `uncordon` come first: they can be what an application needs.
 
-use std::collections::HashMap;
-
-use dsl::program::{Kind, Task};
+use dsl::program::Task;
 use dsl::span::Span;
 use indexmap::IndexSet;
 
-use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
-use super::{Plan, Step, StepId, UndoStep, service};
+use super::{Draft, Frame};
 use crate::claim::Name;
+use crate::plan::{Step, service};
 
 impl<'p> Draft<'p> {
     /// Adds a wait for the applications of each node that a lane or a stage has returned to service, unless one of its
@@ -58,46 +56,5 @@ impl<'p> Draft<'p> {
     fn is_certain_in(&self, step: &Step, place: &Place<'p>) -> bool {
         let is_outer = |(when, _)| self.plan.is_in(place.scope, when);
         self.plan.each_of(step.scope).is_some() || self.plan.whens(step.scope).all(is_outer)
-    }
-}
-
-impl Step {
-    /// Returns the node for whose applications the step waits.
-    pub fn recovered_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == Kind::Recovery)
-    }
-}
-
-impl UndoStep {
-    /// Returns the node that the step drains.
-    pub fn drained_node(&self) -> Option<&str> {
-        Name::Drained.subject_in(&self.claims.as_ref()?.ensures)
-    }
-}
-
-impl Plan {
-    /// Returns the steps with which a drain begins, each with its node. A task of the user claims a drain at its last change, but
-    /// its first one can evict the pods.
-    pub fn drain_starts(&self) -> HashMap<StepId, String> {
-        let drained = |id: StepId| Some((id, Name::Drained.subject_in(&self.step(id).ensures)?.to_string()));
-        let mut starts: HashMap<StepId, String> = self.ids().filter_map(drained).collect();
-        if self.task_claims.is_empty() {
-            return starts;
-        }
-        let ranges = self.step_ranges();
-        for (id, node) in starts.clone() {
-            let claims_it = |scope: &_| {
-                let claims = self.task_claims.get(&self.scope(*scope).key);
-                claims.is_some_and(|claims| claims.iter().any(|claim| claim.is(Name::Drained, &node)))
-            };
-            let task = self.around(self.step(id).scope).find(claims_it);
-            let steps = task.into_iter().flat_map(|task| ranges[task.0 as usize].clone()).map(StepId);
-            starts.extend(
-                steps
-                    .filter(|step| *step < id && self.step(*step).can_change())
-                    .map(|step| (step, node.clone())),
-            );
-        }
-        starts
     }
 }

@@ -9,12 +9,12 @@ use dsl::span::Span;
 use dsl::value::{Batch, BatchSize, Value};
 
 use super::attach::{Matches, Outages};
-use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
 use super::pools::OwnPace;
-use super::{Gate, Lanes, Note, ScopeId, ScopeKind, service};
+use super::{Draft, Frame};
 use crate::inventory::Node;
+use crate::plan::{Gate, Lanes, Note, ScopeId, ScopeKind, service};
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
