@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::plan::StepId;
+
 /// One command with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sent {
@@ -22,6 +24,9 @@ pub struct Sent {
     /// The exit code, or the status of the API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
+    /// The step that sent it. Only a rehearsal needs this, so the journal omits it.
+    #[serde(skip)]
+    pub step: Option<StepId>,
 }
 
 /// The ways from kup to the outside.

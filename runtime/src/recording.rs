@@ -68,6 +68,7 @@ impl Recorder {
             unit: String::new(),
             result: SentResult::Unknown,
             code: None,
+            step: crate::step_warnings::current_step(),
         }
     }
 

@@ -19,6 +19,11 @@ pub fn warn_in_step(warning: String) {
     }
 }
 
+/// Returns the step that is being probed, executed, undone or cleaned up.
+pub(crate) fn current_step() -> Option<StepId> {
+    CURRENT.try_with(|(_, step)| *step).ok()
+}
+
 /// The warnings of the unfinished steps of a run.
 #[derive(Clone, Default)]
 pub(crate) struct StepWarnings(Arc<Mutex<HashMap<StepId, IndexSet<String>>>>);

@@ -311,7 +311,10 @@ impl Executor {
             Operation::Hook { fired, reason, output } => Box::pin(async move {
                 self.send(Input::HookEnded(fired, self.hook(fired, &reason, &output).await));
             }),
-            Operation::Clean { step, attempt, undo } => Box::pin(self.clean(step, attempt, undo, calls)),
+            // The step already has its result, so further warnings are only logged.
+            Operation::Clean { step, attempt, undo } => {
+                Box::pin(StepWarnings::default().collect(step, self.clean(step, attempt, undo, calls)))
+            }
             // `Tasks::start` has already aborted the task.
             Operation::Cancel(..) => Box::pin(std::future::ready(())),
         }

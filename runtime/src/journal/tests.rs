@@ -280,6 +280,7 @@ fn events() -> Vec<(u64, Event)> {
         },
         Event::StepWaived { step: StepId(1), by: "ann".into(), why: "drained by hand".into(), gone: None },
         Event::CommandSent(Box::new(engine::sent::Sent {
+            step: None,
             port: engine::sent::Port::Ssh,
             node: Some("w1".into()),
             command: "apt-mark hold kubelet".into(),
