@@ -15,14 +15,14 @@ use crate::problem::Accepted;
 
 /// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
-    let mut out = show_steps(plan, inventory);
+    let mut out = show_steps(plan, inventory, &|_| Vec::new());
     out.push('\n');
     summary(&mut out, plan);
     out
 }
 
-/// Returns each step of the plan, with its nodes and hooks.
-pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
+/// Returns each step of the plan, with its nodes and hooks. `details` returns the lines to print under a step.
+pub fn show_steps(plan: &Plan, inventory: &Inventory, details: &dyn Fn(StepId) -> Vec<String>) -> String {
     let mut out = String::new();
     line(&mut out, 0, &plan.title);
     let params = params(plan);
@@ -46,6 +46,7 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
         approvals: plan.needed_approvals(),
         deferred,
         windows: plan.needed_windows(),
+        details,
     };
 
     // Scope 0 is the playbook, and its children are the stages.
@@ -119,20 +120,26 @@ const WIDEST: usize = 120;
 
 /// Writes rows with aligned columns.
 fn columns<const N: usize>(out: &mut String, depth: usize, rows: &[[String; N]]) {
+    for text in aligned(rows) {
+        line(out, depth, &text);
+    }
+}
+
+/// Returns a line for each row, with aligned columns.
+fn aligned<const N: usize>(rows: &[[String; N]]) -> impl Iterator<Item = String> {
     let width = |column: usize| {
         let widths = rows.iter().map(|row| row[column].chars().count());
         widths.filter(|width| *width <= WIDEST).max().unwrap_or(0)
     };
     let widths: [usize; N] = std::array::from_fn(width);
-    let mut text = String::new();
-    for row in rows {
-        text.clear();
+    rows.iter().map(move |row| {
+        let mut text = String::new();
         for (cell, width) in row.iter().zip(widths) {
             // Writing to a string cannot fail.
             let _ = write!(text, "{cell:width$}  ");
         }
-        line(out, depth, &text);
-    }
+        text
+    })
 }
 
 /// The steps of one node.
@@ -231,6 +238,7 @@ struct Stages<'p> {
     /// The approvals that depend on results of steps.
     deferred: BTreeSet<Gate>,
     windows: BTreeMap<Gate, String>,
+    details: &'p dyn Fn(StepId) -> Vec<String>,
 }
 
 impl Stages<'_> {
@@ -240,26 +248,47 @@ impl Stages<'_> {
         if children.iter().all(|child| self.is_empty_task(*child)) {
             line(out, depth, "nothing");
         }
-        // Adjacent steps share their column widths, so their rows are collected until another kind of line comes.
-        let mut rows: Vec<[String; 2]> = Vec::new();
+        // Adjacent steps share their column widths, so they are collected until another kind of line comes.
+        let mut steps = Vec::new();
         for child in children {
             match child {
                 _ if self.is_empty_task(*child) => {}
                 Vertex::Step(id) => {
                     let gate = Gate::Step(*id);
                     if self.approvals.contains_key(&gate) || self.windows.contains_key(&gate) {
-                        columns(out, depth, &std::mem::take(&mut rows));
+                        self.steps(out, &std::mem::take(&mut steps), depth);
                         self.gate(out, gate, depth);
                     }
-                    rows.extend(step(self.plan.step(*id), self.plan.fails_now.contains(id)));
+                    steps.push(*id);
                 }
                 Vertex::Open(scope) | Vertex::Close(scope) => {
-                    columns(out, depth, &std::mem::take(&mut rows));
+                    self.steps(out, &std::mem::take(&mut steps), depth);
                     self.inner(out, *scope, depth);
                 }
             }
         }
-        columns(out, depth, &rows);
+        self.steps(out, &steps, depth);
+    }
+
+    /// Writes adjacent steps, each with its details.
+    fn steps(&self, out: &mut String, steps: &[StepId], depth: usize) {
+        let mut rows = Vec::new();
+        let mut heights = Vec::new();
+        for id in steps {
+            let own = step(self.plan.step(*id), self.plan.fails_now.contains(id));
+            heights.push(own.len());
+            rows.extend(own);
+        }
+
+        let mut lines = aligned(&rows);
+        for (id, height) in steps.iter().zip(heights) {
+            for text in lines.by_ref().take(height) {
+                line(out, depth, &text);
+            }
+            for text in (self.details)(*id) {
+                line(out, depth + 2, &text);
+            }
+        }
     }
 
     fn is_empty_task(&self, vertex: Vertex) -> bool {

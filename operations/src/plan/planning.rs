@@ -361,6 +361,8 @@ pub struct Rehearsed {
     pub unjudged: Vec<(StepId, String)>,
     /// The commands that it has sent, in their order.
     pub commands: Vec<Sent>,
+    /// The same by step, also for the other sides of `when` blocks.
+    pub by_step: crate::rehearsal::step_commands::CommandsByStep,
     /// Whether it has run each step to its end, so that no command is missing.
     pub has_all_commands: bool,
 }

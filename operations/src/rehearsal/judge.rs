@@ -19,6 +19,7 @@ use super::assumptions::Assumptions;
 use super::branches::{self, Choice};
 use super::model::Model;
 use super::pass::{Pass, Stop, Way};
+use super::step_commands::CommandsByStep;
 use super::witness::is_own;
 use super::{Reason, obstacle, shortened};
 use crate::plan::outages;
@@ -107,6 +108,7 @@ struct Judge<'p> {
     unknown_programs: BTreeSet<String>,
     leftovers: IndexSet<String>,
     unjudged: IndexMap<Span, (StepId, String)>,
+    commands: CommandsByStep,
 }
 
 /// Rehearses a plan on a small model of its cluster. Returns the broken laws and the remarks, or why there is no rehearsal.
@@ -139,6 +141,7 @@ fn rehearse(
         unknown_programs: BTreeSet::new(),
         leftovers: IndexSet::new(),
         unjudged: IndexMap::new(),
+        commands: CommandsByStep::default(),
     };
 
     let Pass { plan, commands, is_finished, .. } = judge.rehearse_all_ways()?;
@@ -197,6 +200,7 @@ impl Judge<'_> {
     fn rehearse_way(&mut self, choice: Option<&Choice>) -> Result<Pass, String> {
         let pass = self.run_to_end(Way { choice, rolls_back: false })?;
 
+        self.commands.add(self.real, &pass);
         self.unknown_programs.extend(pass.unknown_programs.iter().cloned());
         self.leftovers.extend(pass.leftovers.iter().cloned());
         let why = "a command fails in the rehearsal, so the commands after it did not run";
@@ -313,7 +317,7 @@ impl Judge<'_> {
     }
 
     fn into_results(self) -> (Vec<Violation>, Rehearsed) {
-        let mut rehearsed = Rehearsed { notes: self.notes, ..Rehearsed::default() };
+        let mut rehearsed = Rehearsed { notes: self.notes, by_step: self.commands, ..Rehearsed::default() };
         if self.has_own_lines && !self.unknown_programs.is_empty() {
             let names = shortened(self.unknown_programs, SHOWN).join(", ");
             rehearsed.notes.push(format!("the rehearsal does not know what these commands change: {names}"));

@@ -64,6 +64,8 @@ pub(super) struct Pass {
     pub(super) leftovers: Vec<String>,
     /// The commands that the run has sent.
     pub(super) commands: Vec<Sent>,
+    /// The steps that have made their whole change. Those whose failure was ignored do not count.
+    pub(super) completed_changes: Vec<StepId>,
 }
 
 /// What the events of a run show.
@@ -77,6 +79,7 @@ struct Trace {
     decided: Choice,
     stop: Option<Stop>,
     commands: Vec<Sent>,
+    completed_changes: Vec<StepId>,
 }
 
 impl Pass {
@@ -128,6 +131,7 @@ impl Pass {
                 !step.allows(Law::DrainFirst) && OwnCommands::of(step, &playbook_dir).stop_their_node()
             });
 
+            trace.completed_changes.retain(|id| !witness.claims.assumed.contains(id));
             let is_finished = end == End::Finished;
             let leftovers = if is_finished {
                 [stopped_nodes(&cluster), witness.leftovers()].concat()
@@ -142,6 +146,7 @@ impl Pass {
                 stop: trace.stop,
                 decided: trace.decided,
                 commands: trace.commands,
+                completed_changes: trace.completed_changes,
                 hidden_shutdowns,
                 plan,
                 violations,
@@ -168,6 +173,9 @@ impl Trace {
             Event::StepDone { step, .. } | Event::StepSkipped { step, .. } => {
                 self.held.remove(step);
                 self.ended.insert(*step);
+                if matches!(event, Event::StepDone { changed: true, .. }) {
+                    self.completed_changes.push(*step);
+                }
             }
             Event::CommandSent(sent) => self.commands.push(Sent::clone(sent)),
             Event::UndoDone { step } => _ = self.changed.remove(step),

@@ -66,7 +66,7 @@ impl PlanView<'_> {
     /// Returns each step, and why drains are slow.
     pub(crate) fn steps(&self) -> String {
         let Planned { plan, session, drains, .. } = self.planned;
-        let steps = with_later_values(&plan::show_steps(plan, &session.inventory));
+        let steps = with_later_values(&plan::show_steps(plan, &session.inventory, &|_| Vec::new()));
         let mut text = format!("{steps}\n{}", plan::legend(plan));
         let slow = drain_problems::slow_lines(drains);
         if !slow.is_empty() {

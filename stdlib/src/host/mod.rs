@@ -13,6 +13,7 @@ use crate::basics::*;
 
 pub mod background;
 pub mod binary;
+pub mod bookkeeping;
 pub mod cause;
 pub(crate) mod containers;
 pub(crate) mod dns;
