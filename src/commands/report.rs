@@ -16,7 +16,7 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     let saved = RunRecord::open(&cli.context, run)?;
     let run = Snapshot::new(&saved);
-    let next = next_command::for_run(&cli.context, &saved, run.alive);
+    let next = next_command::alternatives(&cli.context, &saved, run.alive);
     cli.console.text(&page(&run, &remaining::lines(&cli.context, &saved), &next, None));
     Ok(Exit::Done)
 }

@@ -118,10 +118,10 @@ impl ServedRun {
 
 fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
     let run = Snapshot::new(saved);
-    let mut next = next_command::for_run(&cli.context, saved, run.alive);
+    let mut next = next_command::alternatives(&cli.context, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.
     if run.alive && next.is_empty() && !saved.state().open_approvals.is_empty() {
-        next.push(saved.command("approve"));
+        next.push(next_command::approval());
     }
     page(
         &run,

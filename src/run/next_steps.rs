@@ -2,7 +2,7 @@
 
 use operations::advice::addons::unapplied_correction;
 use operations::advice::next_command::{
-    accepting, explanation, for_person, for_run, node_rollbacks, proposals, verb_for_person,
+    accepting, alternatives, explanation, for_person, for_run, node_rollbacks, verb_for_person,
 };
 use operations::advice::remaining;
 use operations::environment::simulation;
@@ -12,7 +12,6 @@ use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
 use operations::record::culprits;
 use operations::record::open_runs;
-use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
 use operations::{one_line, printable};
@@ -62,7 +61,7 @@ pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
 
 /// Returns the next commands with their purposes, for a terminal. They begin with an empty row.
 pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option<String> {
-    let mut all = proposals(&cli.context, saved, alive);
+    let mut all = alternatives(&cli.context, saved, alive);
 
     // The commands that roll back one node each must not push the result off the screen. Of many, the first stands for all.
     let mut of_nodes = node_rollbacks(saved);
@@ -74,11 +73,6 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
         for command in all.iter_mut().filter(|command| command.remedy() == first.remedy()) {
             command.purpose.push_str(", or of another");
         }
-    }
-
-    // If the run can be resumed, also propose to resume it with its findings accepted.
-    if all.iter().any(Proposal::resumes) || (saved.state().rollback_started && !all.is_empty()) {
-        all.extend(accepting(saved));
     }
 
     let rows = for_person(&cli.context, saved, &all);

@@ -103,6 +103,23 @@ fn the_report_of_a_finished_run_has_its_times_changes_and_hashes() {
 }
 
 #[test]
+fn the_next_commands_are_labelled_as_alternatives() {
+    let playbook = "playbook \"Reboot\"\n\nstage reboot {\n  each node in workers {\n    \
+                    drain\n    reboot always=true\n    wait healthy\n    uncordon\n  }\n}\n";
+    let kup = Kup::new().with("book.kup", playbook);
+    kup.run("run book.kup --yes --sim 1+2@v1.36.8 --fault F26@w1").exits(3);
+    let run = super::run_id(&kup);
+    let page = page(&kup);
+    for option in [
+        format!("<dt>continue without w1</dt><dd><code>kup resume {run} --without w1</code></dd>"),
+        format!("<dt>undo the whole run</dt><dd><code>kup rollback {run}</code></dd>"),
+    ] {
+        assert!(page.contains(&option), "`{option}` is not in the page");
+    }
+    assert!(page.contains("Your options:") && !page.contains("next: "));
+}
+
+#[test]
 fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions() {
     let text = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
     let kup =
@@ -115,7 +132,7 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
     for piece in [
         "<p class=\"state s-paused\">paused</p>",
         "<li>w1 failed, and was undone<ul>\n<li>drain<ul>\n<li>timed out after 15m<ul>\n<li>pod default/stubborn-w1-0<ul>\n<li>PDB",
-        "<p class=\"next\">next: <code>kup resume 2",
+        "</dt><dd><code>kup resume 2",
         "<td>14m58s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 has no pod to spare",
         "<i class=\"takes-back\"",
         "<td>to be skipped</td><td>workers/w1/drain</td><td>tester@",

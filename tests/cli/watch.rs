@@ -122,7 +122,7 @@ fn the_web_page_says_what_happens_what_waits_and_what_to_do() {
     has(&served.ask("GET", &newer), &["HTTP/1.1 304"]);
 
     let kup = run.pause();
-    let next = format!("next: <code>kup approve {}</code>", run_id(&kup));
+    let next = format!("<dt>say yes, and continue</dt><dd><code>kup approve {}</code>", run_id(&kup));
     has(
         &served.ask("GET", &newer),
         &["s-paused\">paused</p>", "1 of 2 steps done", "has &lt;the canary&gt; been well?", &next],

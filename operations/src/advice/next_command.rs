@@ -96,6 +96,20 @@ pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> 
     commands
 }
 
+/// Returns what a person can choose from: the [`proposals`], and the command that accepts the findings.
+pub fn alternatives(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+    let mut all = proposals(cx, saved, alive);
+    if all.iter().any(Proposal::resumes) || (saved.state().rollback_started && !all.is_empty()) {
+        all.extend(accepting(saved));
+    }
+    all
+}
+
+/// Returns the command that gives an open approval.
+pub fn approval() -> Proposal {
+    Proposal::new(Remedy::Approve, "say yes, and continue")
+}
+
 /// Returns the next commands that follow from the journal of a run.
 fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
@@ -227,7 +241,7 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
     let mut commands = match state.open_approvals.is_empty() {
         true => vec![resume(saved)],
-        false => vec![Proposal::new(Remedy::Approve, "say yes, and continue")],
+        false => vec![approval()],
     };
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));

@@ -15,6 +15,7 @@ use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::laws;
+use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{Activity, Attempt, Decision, Period, StepResult, StepSummary};
 use operations::wording::{clock, count, took};
@@ -34,12 +35,12 @@ const MAX_ROWS: usize = 300;
 /// The minimum duration of a listed wait, in milliseconds.
 const MIN_WAIT_MS: u64 = 5000;
 
-/// Renders the page of a run. `next` are the commands to continue it, and `remaining` says what remains for its exceptions.
+/// Renders the page of a run. `next` are the alternatives for continuing it, and `remaining` says what remains for its exceptions.
 /// With `live`, this is the page that `kup watch` serves, whose script replaces the content when the run changes.
 pub(crate) fn page(
     snapshot: &Snapshot<'_>,
     remaining: &[String],
-    next: &[String],
+    next: &[Proposal],
     live: Option<&Live>,
 ) -> String {
     let saved = snapshot.saved;
@@ -108,7 +109,7 @@ fn state(
     out: &mut String,
     snapshot: &Snapshot<'_>,
     remaining: &[String],
-    next: &[String],
+    next: &[Proposal],
     live: Option<&Live>,
 ) {
     let why = snapshot.explain();
@@ -134,13 +135,25 @@ fn state(
     for notice in notices {
         let _ = writeln!(out, "<p class=\"notice\">{}</p>", text(&notice));
     }
-    for command in next {
-        let _ = writeln!(out, "<p class=\"next\">next: <code>{}</code></p>", text(command));
-    }
+    alternatives(out, snapshot.saved, next);
     if next.is_empty() && live.is_some() && snapshot.alive {
         out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
     }
     out.push_str("</section>\n");
+}
+
+/// Writes the next commands, each after its purpose. They name the run, because a page can be read after later runs.
+fn alternatives(out: &mut String, saved: &RunRecord, next: &[Proposal]) {
+    if next.is_empty() {
+        return;
+    }
+
+    out.push_str("<p class=\"next\">Your options:</p>\n<dl class=\"options\">\n");
+    for command in next {
+        let purpose = line(&command.purpose);
+        let _ = writeln!(out, "<dt>{purpose}</dt><dd><code>{}</code></dd>", text(&command.line(saved)));
+    }
+    out.push_str("</dl>\n");
 }
 
 /// Writes the progress of each pool, and the nodes that need attention.
