@@ -45,7 +45,7 @@ pub(crate) use self::pools::Pools;
 pub(crate) use self::results::name_of_gate;
 pub(crate) use self::snapshot::Snapshot;
 pub(crate) use self::status::{status_line, why_line};
-pub(crate) use self::text::stamp;
+pub(crate) use self::text::{open_waits, stamp};
 pub(crate) use self::traffic::traffic_warnings;
 use crate::layout::Layout;
 use crate::style::{RESET, Style, YELLOW};

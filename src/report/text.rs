@@ -7,9 +7,11 @@ use engine::exceptions::Exceptions;
 use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Accepted, Failure, Reason};
-use engine::scheduler::Mode;
+use engine::scheduler::{Mode, StepState};
 use operations::plan::names::stage;
+use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, change};
+use operations::record::time_spent::canary_soaks;
 use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
 use stdlib::host::cause::{continuation, decisive_line};
@@ -456,6 +458,35 @@ impl Writer<'_> {
         let gap = if self.is_log { "" } else { "\n" };
         format!("{gap}{}", self.of_run(color, title, word, text))
     }
+}
+
+/// Returns the log lines, without a time, for the waits that a resume continues without a new event. The run announces approvals,
+/// windows and hooks again by itself.
+pub(crate) fn open_waits(saved: &RunRecord) -> Vec<(Gate, String)> {
+    let plan = saved.plan();
+    let now = saved.summary().end;
+    let out = Writer { plan, stamp: "", is_log: true, rows: None };
+
+    let mut waits = Vec::new();
+    for id in plan.ids() {
+        let step = saved.state().step(id);
+        let text = match step.state {
+            StepState::BackingOff { until } if now < until => {
+                format!("the next attempt, in {}", took(until - now))
+            }
+            StepState::Running { .. } | StepState::Undoing if !step.reason.is_empty() => {
+                format!("{} (last known reason)", one_line(&step.reason))
+            }
+            _ => continue,
+        };
+        waits.push((Gate::Step(id), out.of_step(id, (DIM, ""), "", "waits", &text)));
+    }
+    for (each, end) in canary_soaks(saved.scheduler(), now) {
+        let gate = Gate::Scope(each);
+        let text = format!("the canary soak ends in {}", took(end - now));
+        waits.push((gate, out.of_gate(gate, (DIM, ""), "", "waits", &text)));
+    }
+    waits
 }
 
 /// Returns the time with which a line of a log begins.

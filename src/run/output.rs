@@ -17,7 +17,7 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Report, Snapshot, ending, harm_lines, reporter, short_reporter, state_text, traffic_warnings,
+    Report, Snapshot, ending, harm_lines, open_waits, reporter, short_reporter, state_text, traffic_warnings,
     warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
@@ -33,7 +33,7 @@ pub(crate) struct RunOutput {
     reporter: Box<dyn Report + Send>,
     /// Whether the reporter prints only results, and fits them to the terminal.
     is_short: bool,
-    /// Whether the lines of waits without a cause are held back.
+    /// Whether the lines of some waits are printed later than their events.
     holds_waits: bool,
     /// The thread that prints them ends when this value is dropped.
     _running: Arc<()>,
@@ -67,7 +67,10 @@ impl RunOutput {
 
         // A log shows a wait only if it lasts. No event may come by then, so a thread prints it. The thread ends when `running` is
         // dropped with this output.
-        let holds_waits = console.style == Style::Plain && !console.quiet && !console.verbose;
+        let holds_waits = console.style == Style::Plain && !console.quiet;
+        if holds_waits {
+            console.waits.begin(open_waits(saved), console.verbose);
+        }
         let running = Arc::new(());
         if holds_waits && !saved.is_simulated() {
             let running = Arc::downgrade(&running);

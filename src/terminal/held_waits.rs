@@ -1,11 +1,12 @@
 //! Holds back the plain lines of waits that have no cause, such as `the download runs`. Nearly each step waits for a moment, so
-//! such a line is news only after a while.
+//! such a line is news only after a while. Also repeats the open waits after a resume, because their events are in the log of an
+//! earlier process.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use engine::event::Event;
-use engine::plan::StepId;
+use engine::plan::Gate;
 use indexmap::IndexMap;
 use operations::record::run_record::millis;
 
@@ -14,6 +15,9 @@ use crate::report::stamp;
 /// How long a step waits before it gets a line, and between two such lines.
 const A_WHILE_MS: u64 = 10_000;
 
+/// How long a resumed step has to report newer facts, before its last known wait gets a line.
+const AFTER_RESUME_MS: u64 = 1000;
+
 /// The waits that have no line yet.
 #[derive(Default)]
 pub(crate) struct HeldWaits(Mutex<Waits>);
@@ -21,8 +25,12 @@ pub(crate) struct HeldWaits(Mutex<Waits>);
 /// All times are in milliseconds since the start of the run.
 #[derive(Default)]
 struct Waits {
-    /// The time at which each step gets a line, and its newest line without the time.
-    lines: IndexMap<StepId, (u64, String)>,
+    /// The time at which each wait gets a line, and its newest line without the time.
+    lines: IndexMap<Gate, (u64, String)>,
+    /// The lines for the waits that were open when this process began.
+    open: Vec<(Gate, String)>,
+    /// Whether a wait without a cause gets its line at once.
+    is_verbose: bool,
     /// The time of the last event, and its clock time.
     at: u64,
     time: Option<u64>,
@@ -31,6 +39,11 @@ struct Waits {
 }
 
 impl HeldWaits {
+    /// Starts the output of a run. `open` are the lines for the waits that it will continue.
+    pub(crate) fn begin(&self, open: Vec<(Gate, String)>, is_verbose: bool) {
+        *self.waits() = Waits { open, is_verbose, ..Waits::default() };
+    }
+
     /// Prints the waits that have lasted long enough, and then the lines of an event, unless they have to wait too. `at` is
     /// the time of the event in the run, and `time` its clock time.
     pub(crate) fn event(&self, at: u64, time: Option<u64>, event: &Event, lines: &str, print: impl Fn(&str)) {
@@ -41,17 +54,23 @@ impl HeldWaits {
         waits.heard = Some(Instant::now());
 
         match event {
+            Event::RunResumed { .. } => {
+                for (gate, line) in std::mem::take(&mut waits.open) {
+                    waits.lines.insert(gate, (at + AFTER_RESUME_MS, line.trim_start().to_string()));
+                }
+            }
             // Hold back a wait without a cause. A newer line replaces that of its step, and is due at the same time.
             Event::StepWaiting { step, reason, .. }
                 if !lines.is_empty()
+                    && !waits.is_verbose
                     && reason.causes().is_empty()
                     && reason.culprit.is_none()
                     && reason.awaited.is_none() =>
             {
-                let due = waits.lines.get(step).map_or(at + A_WHILE_MS, |(due, _)| *due);
+                let due = waits.lines.get(&Gate::Step(*step)).map_or(at + A_WHILE_MS, |(due, _)| *due);
                 // Remove the time, because the line gets a new one when it is printed.
                 let text = lines.split_once(' ').map_or(lines, |(_, text)| text);
-                waits.lines.insert(*step, (due, text.to_string()));
+                waits.lines.insert(Gate::Step(*step), (due, text.to_string()));
                 return;
             }
             // Other news of a step makes its held line outdated.
@@ -61,9 +80,17 @@ impl HeldWaits {
             | Event::StepFailed { step, .. }
             | Event::AttemptFailed { step, .. }
             | Event::DrainGaveWay { step, .. }
+            | Event::AttemptStarted { step, .. }
+            | Event::WorkBegan { step, .. }
+            | Event::UndoStarted { step, .. }
             | Event::UndoRetried { step, .. }
             | Event::UndoDone { step }
-            | Event::UndoFailed { step, .. } => drop(waits.lines.shift_remove(step)),
+            | Event::UndoFailed { step, .. } => drop(waits.lines.shift_remove(&Gate::Step(*step))),
+            // The run no longer waits for a soak.
+            Event::RollbackStarted { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::StepRollbackStarted { .. }
+            | Event::Stopping { .. } => waits.lines.retain(|gate, _| matches!(gate, Gate::Step(_))),
             Event::RunPaused { .. } | Event::RunFinished { .. } => waits.print_all(&print),
             _ => {}
         }
@@ -91,7 +118,7 @@ impl HeldWaits {
 
 impl Waits {
     fn print_until(&mut self, now: u64, print: &impl Fn(&str)) {
-        // Each wait is held for the same time, so the first one is due first.
+        // The waits of a resume come first, and all others are held for the same time. So the first one is due first.
         while let Some((_, (due, text))) = self.lines.first()
             && *due <= now
         {

@@ -1,5 +1,6 @@
 //! Divides the time of a run into its work and its waits. A step that waits, such as a drain, counts as work.
 
+use engine::plan::ScopeId;
 use engine::scheduler::{Mode, Scheduler};
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,9 @@ impl TimeSpent {
             Mode::Finished(_) => &mut self.pause,
             Mode::RollingBack | Mode::Paused | Mode::Stopping => &mut self.work,
             Mode::Going if scheduler.is_at_work() => &mut self.work,
-            Mode::Going if state.running > 0 || soaks_canaries(scheduler, from) => &mut self.soak,
+            Mode::Going if state.running > 0 || canary_soaks(scheduler, from).next().is_some() => {
+                &mut self.soak
+            }
             Mode::Going if !state.open_approvals.is_empty() => &mut self.approval,
             Mode::Going if !state.awaited_windows.is_empty() => &mut self.window,
             Mode::Going => &mut self.work,
@@ -65,12 +68,13 @@ impl TimeSpent {
     }
 }
 
-/// Returns whether an `each` is in the soak time after its canaries.
-fn soaks_canaries(scheduler: &Scheduler, at: u64) -> bool {
+/// Returns each `each` that is in the soak after its canaries at a time of the run, with the end of this soak.
+pub fn canary_soaks(scheduler: &Scheduler, at: u64) -> impl Iterator<Item = (ScopeId, u64)> {
     let plan = scheduler.plan();
-    plan.scope_ids().any(|id| {
+    plan.scope_ids().filter_map(move |id| {
         let each = scheduler.state().scope(id);
-        let lanes = plan.lanes(id).filter(|lanes| lanes.canary > 0 && each.missing_canaries(lanes) == 0);
-        !each.closed && lanes.is_some_and(|lanes| at < each.canaries_done.saturating_add(lanes.soak))
+        let lanes = plan.lanes(id).filter(|lanes| lanes.canary > 0 && each.missing_canaries(lanes) == 0)?;
+        let end = each.canaries_done.saturating_add(lanes.soak);
+        if !each.closed && at < end { Some((id, end)) } else { None }
     })
 }
