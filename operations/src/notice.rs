@@ -80,6 +80,8 @@ pub enum Notice<'a> {
     LockLost { to: &'a str },
     /// The code of an approval. kup stores only its hash.
     ApprovalCode { code: &'a str, question: &'a str, key: &'a str },
+    /// The run could not write all entries of its logs.
+    LogsIncomplete { why: &'a str },
     /// An active run has no control socket.
     NoSocketForRun { why: &'a str },
     /// A process that keeps a paused run has no control socket.

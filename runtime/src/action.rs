@@ -11,6 +11,7 @@ use indexmap::IndexMap;
 
 use crate::applications::{Applications, NewApplications};
 use crate::download::Download;
+use crate::logs::{LogFile, NodeLogs};
 use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::preview::Preview;
@@ -292,6 +293,8 @@ pub struct Actions {
     pub(crate) new_node_tests: Option<NewNodeTests>,
     pub(crate) measures_harm: bool,
     pub(crate) records_commands: bool,
+    pub(crate) command_log: Option<Arc<LogFile>>,
+    pub(crate) node_logs: Option<NodeLogs>,
 }
 
 impl Actions {
@@ -354,6 +357,16 @@ impl Actions {
     /// Lets the run record each command that may change something.
     pub fn recording_commands(self) -> Actions {
         Actions { records_commands: true, ..self }
+    }
+
+    /// Lets the run also log the output of its commands.
+    pub fn logging_commands(self, file: Arc<LogFile>) -> Actions {
+        Actions { command_log: Some(file), ..self.recording_commands() }
+    }
+
+    /// Lets the command log add the logs of a node that has caused a failure.
+    pub fn with_node_logs(self, node_logs: NodeLogs) -> Actions {
+        Actions { node_logs: Some(node_logs), ..self }
     }
 
     /// Returns the action of a verb.

@@ -58,8 +58,8 @@ pub trait Shells: Send + Sync {
     /// Lets the nodes refuse the commands of earlier processes of a run. The number of each process is higher than that of
     /// the one before. Simulated nodes ignore it, because only one process can reach them.
     fn refuse_earlier(&self, _run: &str, _number: u64) {}
-    /// Reports the exit code of a command that has run in a unit of systemd, for the record of the commands.
-    fn unit_has_ended(&self, _ssh: &str, _unit: &str, _code: i32) {}
+    /// Reports how a command in a systemd unit has ended, for the journal and the command log.
+    fn unit_has_ended(&self, _ssh: &str, _unit: &str, _output: &Output) {}
 }
 
 /// Runs commands on one host. Each call is one round trip.
@@ -156,6 +156,8 @@ pub struct Command {
     pub changes: bool,
     /// The standard input of the command.
     pub stdin: Vec<u8>,
+    /// Whether its output can contain a secret that kup cannot mask. The logs then omit the output.
+    pub sensitive: bool,
 }
 
 impl Command {
@@ -196,6 +198,11 @@ impl Output {
     /// Returns whether the exit code is 0.
     pub fn ok(&self) -> bool {
         self.code == 0
+    }
+
+    /// Returns what kup shows and stores if the output is sensitive.
+    pub fn hidden(&self) -> Output {
+        Output { code: self.code, stdout: "(sensitive output)".to_string(), stderr: String::new() }
     }
 }
 

@@ -1,31 +1,35 @@
 //! Ports that record each command that may change a host, and each write to the API. They see what is really sent, so no verb can
-//! forget to report a command. A record has no output and no content of a file or an object, because these can hold secrets.
+//! forget to report a command. A record has no output and no content of a file or an object: only the command log gets the output.
+//! Each call, also a read, is an event of the debug log.
 
 use std::collections::{HashMap, HashSet};
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use async_trait::async_trait;
 use engine::sent::{Port, Sent, SentResult};
-use engine::text::shell_word;
 use http::{Method, Request};
 use kube::client::Body;
 
+use crate::command_line::{cleaned, describe, quoted};
+use crate::logs::{CommandLog, Entry};
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
-use crate::secret::Secrets;
 use crate::session::Session;
 
-/// The most characters of a command in a record. The plan has the whole text of a user's command.
-const LONGEST: usize = 2000;
-
 /// Returns the ports of a session, which now pass each record to `send`. This must be called within a tokio runtime.
-pub(crate) fn ports(session: &Session, send: impl Fn(Sent) + Send + Sync + 'static) -> Ports {
+pub(crate) fn ports(
+    session: &Session,
+    log: Option<Arc<CommandLog>>,
+    send: impl Fn(Sent) + Send + Sync + 'static,
+) -> Ports {
     let recorder = Arc::new(Recorder {
-        run: session.run_id.clone(),
-        secrets: session.secrets.clone(),
+        session: session.clone(),
         nodes: session.inventory.nodes.values().map(|node| (node.ssh.clone(), node.name.clone())).collect(),
         seen: Mutex::default(),
+        log,
         send: Box::new(send),
     });
 
@@ -35,11 +39,11 @@ pub(crate) fn ports(session: &Session, send: impl Fn(Sent) + Send + Sync + 'stat
 }
 
 struct Recorder {
-    run: String,
-    secrets: Arc<Secrets>,
+    session: Session,
     /// The name of each node, by its name for ssh.
     nodes: HashMap<String, String>,
     seen: Mutex<Seen>,
+    log: Option<Arc<CommandLog>>,
     send: Box<dyn Fn(Sent) + Send + Sync>,
 }
 
@@ -72,59 +76,29 @@ impl Recorder {
         }
     }
 
-    /// Masks secrets, and replaces the ID of the run. So two equal runs have equal journals.
-    fn cleaned(&self, text: &str) -> String {
-        let text = self.secrets.mask(text.to_string());
-        if self.run.is_empty() { text } else { text.replace(&self.run, "RUN") }
-    }
-
-    /// Returns a command as one line, and the unit in which it runs.
-    fn describe(&self, command: &Command) -> (String, String) {
-        let mut variables: Vec<String> =
-            command.env.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let mut words = command.argv.clone();
-        let mut unit = String::new();
-
-        // The options of systemd-run are the same for each unit.
-        if words.first().is_some_and(|program| program == "systemd-run")
-            && let Some(end) = words.iter().position(|word| word == "--")
-        {
-            for option in words.drain(..=end) {
-                if let Some(name) = option.strip_prefix("--unit=") {
-                    unit = self.cleaned(name);
-                }
-                let variable =
-                    option.strip_prefix("--setenv=").filter(|set| !matches!(*set, "HOME=/root" | "LC_ALL=C"));
-                variables.extend(variable.map(str::to_string));
-            }
-            words.iter_mut().for_each(|word| *word = word.replace("$$", "$"));
+    /// Records a change. `output` is the part of its log entry that the record lacks.
+    fn record(&self, sent: Sent, output: Entry) {
+        if let Some(log) = &self.log {
+            log.change(entry(&sent, output));
         }
-
-        // One of kup's scripts appears by its name, without the shell and the code before it.
-        let is_script = |four: &[String]| {
-            matches!(four[0].as_str(), "sh" | "bash") && four[1] == "-c" && four[3].starts_with("kup-")
-        };
-        if let Some(at) = words.windows(4).position(is_script) {
-            words.drain(at..at + 3);
-        }
-
-        // Quotes can hide a secret, so each word is masked before it gets them. An option and its password are two words.
-        let quoted: Vec<String> =
-            variables.iter().chain(&words).map(|word| quoted(&self.cleaned(word))).collect();
-        let mut line = self.secrets.mask(quoted.join(" "));
-        if let Some((end, _)) = line.char_indices().nth(LONGEST) {
-            line.replace_range(end.., " ...");
-        }
-        if !command.stdin.is_empty() {
-            line += &format!(" < ({} bytes)", command.stdin.len());
-        }
-        (line, unit)
+        (self.send)(sent);
     }
 }
 
-/// Quotes a word. Its line breaks stay readable.
-fn quoted(word: &str) -> String {
-    if word.contains(['\n', '\t']) { format!("'{}'", word.replace('\'', "'\\''")) } else { shell_word(word) }
+/// Returns the log entry for a record and its output.
+fn entry(sent: &Sent, output: Entry) -> Entry {
+    Entry {
+        host: Some(sent.place().to_string()),
+        text: sent.command.clone(),
+        result: sent.outcome(),
+        failed: matches!(sent.result, SentResult::Failed | SentResult::Unknown),
+        ..output
+    }
+}
+
+/// Returns how a call has ended, for the debug log.
+fn outcome<T>(ended: &Result<T, impl Display>, describe: impl FnOnce(&T) -> String) -> String {
+    ended.as_ref().map_or_else(ToString::to_string, describe)
 }
 
 /// A command that is on its way. It is recorded when this is dropped, also if its step is cancelled.
@@ -132,9 +106,14 @@ struct Open<'r> {
     recorder: &'r Recorder,
     /// `None` if the command has not started.
     sent: Option<Sent>,
+    output: Entry,
 }
 
 impl Open<'_> {
+    fn new(recorder: &Recorder, sent: Option<Sent>) -> Open<'_> {
+        Open { recorder, sent, output: Entry::default() }
+    }
+
     fn end(mut self, result: SentResult, code: Option<i32>) {
         if let Some(sent) = &mut self.sent {
             (sent.result, sent.code) = (result, code);
@@ -145,7 +124,12 @@ impl Open<'_> {
         self.sent = None;
     }
 
-    fn exited(self, code: i32) {
+    fn exited(mut self, command: &Command, output: &Output) {
+        if self.sent.is_some() && self.recorder.log.is_some() {
+            self.output = Entry::of_output(output, command.sensitive);
+        }
+
+        let code = output.code;
         match &self.sent {
             Some(Sent { unit, command, .. }) if code == 0 && !unit.is_empty() => {
                 self.recorder.seen().units.insert(unit.clone(), Some(command.clone()));
@@ -155,7 +139,8 @@ impl Open<'_> {
         }
     }
 
-    fn failed(self, error: &ShellError) {
+    fn failed(mut self, error: &ShellError) {
+        self.output.stderr = error.to_string();
         match error {
             ShellError::Unreachable { .. } => self.forget(),
             ShellError::Lost { .. } => self.end(SentResult::Unknown, None),
@@ -167,7 +152,7 @@ impl Open<'_> {
 impl Drop for Open<'_> {
     fn drop(&mut self) {
         if let Some(sent) = self.sent.take() {
-            (self.recorder.send)(sent);
+            self.recorder.record(sent, std::mem::take(&mut self.output));
         }
     }
 }
@@ -182,7 +167,7 @@ fn recording_client(client: kube::Client, recorder: Arc<Recorder>) -> kube::Clie
         let (client, recorder) = (client.clone(), recorder.clone());
         async move {
             if request.method() == Method::GET || only_reads(request.method(), request.uri()) {
-                return client.send(request).await;
+                return send(&client, request).await;
             }
 
             let path = request.uri().path();
@@ -190,11 +175,11 @@ fn recording_client(client: kube::Client, recorder: Arc<Recorder>) -> kube::Clie
                 .strip_prefix("/api/v1/nodes/")
                 .and_then(|rest| rest.split('/').next())
                 .map(str::to_string);
-            let command = recorder.cleaned(&format!("{} {path}", request.method()));
+            let command = cleaned(&recorder.session, &format!("{} {path}", request.method()));
             let sent = Sent { port: Port::Api, node, ..recorder.of_shell(None, command.clone()) };
-            let open = Open { recorder: &recorder, sent: Some(sent) };
+            let open = Open::new(&recorder, Some(sent));
 
-            let answer = client.send(request).await?;
+            let answer = send(&client, request).await?;
             let status = i32::from(answer.status().as_u16());
             if answer.status().is_success() {
                 open.end(SentResult::Ok, Some(status));
@@ -208,6 +193,17 @@ fn recording_client(client: kube::Client, recorder: Arc<Recorder>) -> kube::Clie
         }
     });
     kube::Client::new(service, namespace)
+}
+
+/// Sends a request, and reports it to the debug log.
+async fn send(client: &kube::Client, request: Request<Body>) -> kube::Result<http::Response<Body>> {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let start = Instant::now();
+    let answer = client.send(request).await;
+
+    let status = |answer: &http::Response<Body>| format!("status {}", answer.status().as_u16());
+    tracing::debug!(target: "kup::api", took = ?start.elapsed(), "{method} {uri}: {}", outcome(&answer, status));
+    answer
 }
 
 struct RecordingShells {
@@ -232,8 +228,12 @@ impl Shells for RecordingShells {
         self.inner.refuse_earlier(run, number);
     }
 
-    fn unit_has_ended(&self, ssh: &str, unit: &str, code: i32) {
-        let unit = self.recorder.cleaned(unit);
+    fn unit_has_ended(&self, ssh: &str, unit: &str, output: &Output) {
+        if let Some(log) = &self.recorder.log {
+            log.unit_has_ended(unit);
+        }
+
+        let unit = cleaned(&self.recorder.session, unit);
         let command = match self.recorder.seen().units.insert(unit.clone(), None) {
             Some(Some(command)) => command,
             Some(None) => return,
@@ -241,7 +241,8 @@ impl Shells for RecordingShells {
             None => format!("the command of {unit}"),
         };
         let sent = self.recorder.of_shell(Some(ssh), command);
-        (self.recorder.send)(Sent { root: true, unit, result: result_of(code), code: Some(code), ..sent });
+        let sent = Sent { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
+        self.recorder.record(sent, Entry::of_output(output, false));
     }
 }
 
@@ -252,37 +253,78 @@ struct RecordingShell {
 }
 
 impl RecordingShell {
-    fn open(&self, command: &Command) -> Open<'_> {
-        let sent = command.changes.then(|| {
-            let (line, unit) = self.recorder.describe(command);
-            Sent { root: command.root, unit, ..self.recorder.of_shell(self.ssh.as_deref(), line) }
-        });
-        Open { recorder: &self.recorder, sent }
+    fn sent(&self, command: &Command) -> Sent {
+        let (line, unit) = describe(&self.recorder.session, command);
+        Sent { root: command.root, unit, ..self.recorder.of_shell(self.ssh.as_deref(), line) }
     }
+
+    fn open(&self, command: &Command) -> Open<'_> {
+        Open::new(&self.recorder, command.changes.then(|| self.sent(command)))
+    }
+
+    /// Offers a failed read to the command log. Without any output, its exit code is only an answer.
+    fn log_read(&self, command: &Command, output: &Output) {
+        let Some(log) = &self.recorder.log else { return };
+        if command.changes || output.ok() || (output.stdout.is_empty() && output.stderr.is_empty()) {
+            return;
+        }
+        let sent = Sent { result: SentResult::Failed, code: Some(output.code), ..self.sent(command) };
+        log.failed_read(entry(&sent, Entry::of_output(output, command.sensitive)));
+    }
+
+    /// Reports a call to the debug log. The text is built only if that log is enabled.
+    fn trace(&self, start: Instant, text: impl FnOnce() -> String) {
+        let host = || self.recorder.of_shell(self.ssh.as_deref(), String::new()).place().to_string();
+        tracing::debug!(target: "kup::shell", host = %host(), took = ?start.elapsed(), "{}", text());
+    }
+
+    fn trace_command(&self, start: Instant, command: &Command, outcome: impl FnOnce() -> String) {
+        self.trace(start, || format!("{}: {}", self.sent(command).command.replace('\n', "\\n"), outcome()));
+    }
+}
+
+fn exit_code(output: &Output) -> String {
+    format!("exit code {}", output.code)
 }
 
 #[async_trait]
 impl Shell for RecordingShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let open = self.open(command);
+        let start = Instant::now();
         let ended = self.inner.run(command).await;
+
+        self.trace_command(start, command, || outcome(&ended, exit_code));
         match &ended {
-            Ok(output) => open.exited(output.code),
+            Ok(output) => {
+                self.log_read(command, output);
+                open.exited(command, output);
+            }
             Err(error) => open.failed(error),
         }
         ended
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        self.inner.read(path).await
+        let start = Instant::now();
+        let ended = self.inner.read(path).await;
+
+        let size = |content: &Option<Vec<u8>>| match content {
+            Some(content) => format!("{} bytes", content.len()),
+            None => "not found".to_string(),
+        };
+        self.trace(start, || format!("read {path}: {}", outcome(&ended, size)));
+        ended
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        let line = format!("write {} (mode {mode:o})", quoted(&self.recorder.cleaned(path)));
+        let line = format!("write {} (mode {mode:o})", quoted(&cleaned(&self.recorder.session, path)));
         let sent = Sent { root: self.ssh.is_some(), ..self.recorder.of_shell(self.ssh.as_deref(), line) };
-        let open = Open { recorder: &self.recorder, sent: Some(sent) };
-
+        let open = Open::new(&self.recorder, Some(sent));
+        let start = Instant::now();
         let ended = self.inner.write(path, content, mode).await;
+
+        self.trace(start, || format!("write {path}: {}", outcome(&ended, |()| "done".to_string())));
         match &ended {
             Ok(()) => open.end(SentResult::Ok, None),
             Err(error) => open.failed(error),
@@ -296,14 +338,24 @@ impl Shell for RecordingShell {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        self.inner.fetch(path, into, encryption).await
+        let start = Instant::now();
+        let ended = self.inner.fetch(path, into, encryption).await;
+        self.trace(start, || format!("fetch {path}: {}", outcome(&ended, |size| format!("{size} bytes"))));
+        ended
     }
 
     async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
         let open = self.open(command);
+        let start = Instant::now();
         let ended = self.inner.once(command, marker).await;
+
+        let result = |once: &OnceOutput| match once {
+            OnceOutput::Ran(output) => exit_code(output),
+            OnceOutput::StartedBefore(_) => "started before".to_string(),
+        };
+        self.trace_command(start, command, || outcome(&ended, result));
         match &ended {
-            Ok(OnceOutput::Ran(output)) => open.exited(output.code),
+            Ok(OnceOutput::Ran(output)) => open.exited(command, output),
             Ok(OnceOutput::StartedBefore(_)) => open.forget(),
             Err(error) => open.failed(error),
         }

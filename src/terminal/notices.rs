@@ -108,6 +108,9 @@ impl Listener for Console {
                 one_line(question),
                 one_line(key)
             )),
+            Notice::LogsIncomplete { why } => {
+                self.warn(&format!("the logs of this run are incomplete: {why}"))
+            }
             Notice::NoSocketForRun { why } => {
                 self.say(&format!("other kup commands cannot control this run: {why}"))
             }

@@ -11,6 +11,7 @@ use engine::stop::StopCause;
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::Journal;
 use runtime::lock::Lock;
+use runtime::logs::{self, LogFile};
 use runtime::session::Session;
 use tokio::sync::mpsc;
 
@@ -47,6 +48,7 @@ struct Readers {
     attendance: Box<dyn Attendance>,
     followers: Followers,
     witness: Option<Witness>,
+    command_log: Arc<LogFile>,
     /// Whether the run has paused or ended.
     has_stopped: Arc<AtomicBool>,
     /// Whether the run has started to make changes.
@@ -69,7 +71,9 @@ impl Execution<'_> {
         let control = self.listen(&inputs, &has_stopped);
         let followers = Followers::start(self.cx, &self.saved, notify, &self.session.ports);
         let witness = self.witness();
-        let mut readers = Readers { attendance, followers, witness, has_stopped, has_begun: false };
+        let command_log = Arc::new(LogFile::new(self.saved.folder.path(), logs::COMMANDS));
+        let mut readers =
+            Readers { attendance, followers, witness, command_log, has_stopped, has_begun: false };
 
         // Drive the run while the guard watches the lock. The note on the cluster first has the planned changes, and then the real ones.
         self.leave_note(&lock, |saved| ChangingRun::as_planned(saved, system_time())).await;
@@ -82,6 +86,9 @@ impl Execution<'_> {
         readers.attendance.stopped(exit);
         self.leave_note(&lock, ChangingRun::so_far).await;
         lock.release().await;
+        if let Some(why) = readers.command_log.problem().or_else(logs::debug::problem) {
+            self.cx.report(Notice::LogsIncomplete { why: &why });
+        }
 
         // Only a simulated run has a witness that judges the laws.
         let broken = match readers.witness {
@@ -211,7 +218,8 @@ impl Execution<'_> {
         }
 
         let plan = scheduler.plan().clone();
-        let actions = readers.followers.actions().measuring_harm().recording_commands();
+        let actions =
+            readers.followers.actions().measuring_harm().logging_commands(readers.command_log.clone());
         let time_of = self.journal.times();
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that

@@ -177,7 +177,7 @@ impl RunKey {
         let report = secrets.report();
         let me = self.me.clone();
         let run = folder.run().to_string();
-        let files = folder.pack()?;
+        let files = folder.pack_without_logs()?;
         let begun = async move { all.begin(&run, &files, &header, &me, report).await };
         let owner = Owner::new(secrets.clone(), secrets.wait(begun)?);
         owner.keep(journal);

@@ -10,6 +10,7 @@ use engine::scheduler::Input;
 use runtime::driver;
 use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
+use runtime::logs;
 use runtime::port::Ports;
 use runtime::secret::Secrets;
 use runtime::session::Session;
@@ -68,6 +69,10 @@ pub async fn start(
         // A folder without a plan would look like a damaged run.
         (lock(folder.path()).await.inspect_err(|_| drop(store.remove(&folder)))?, folder)
     };
+
+    if environment.is_real() {
+        logs::debug::open(folder.path());
+    }
 
     // Store all that a later process needs to continue the run.
     durations.save(&folder);
@@ -319,6 +324,7 @@ pub fn resume_if_reachable(
         }
         let journal = saved.open_journal()?;
         if environment.is_real() {
+            logs::debug::open(saved.folder.path());
             access.to_store.save(&saved.folder);
         }
 

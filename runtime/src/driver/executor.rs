@@ -16,10 +16,12 @@ use engine::problem::{Awaited, Reason, culprit::LastingProblem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
+use tracing::Instrument;
 
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
 use crate::applications::Applications;
 use crate::download::Download;
+use crate::logs::{CommandLog, Origin};
 use crate::node_tests::{Moment, NodeTests};
 use crate::preview::Preview;
 use crate::session::Session;
@@ -33,7 +35,7 @@ use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
 use super::script_action::Script;
 use super::script_context::ScriptContext;
-use super::within;
+use super::{spans, within};
 
 /// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
 pub(super) type Calls = Result<Vec<Call>, Failure>;
@@ -83,6 +85,7 @@ pub(super) struct Executor {
     pub(super) applications: Option<Arc<dyn Applications>>,
     /// The tests of its nodes.
     pub(super) node_tests: Option<Arc<dyn NodeTests>>,
+    pub(super) log: Option<Arc<CommandLog>>,
     warnings: StepWarnings,
 }
 
@@ -110,6 +113,7 @@ impl Executor {
             results,
             applications: None,
             node_tests: None,
+            log: None,
             warnings: StepWarnings::default(),
         }
     }
@@ -227,11 +231,28 @@ impl Executor {
         Arc::new(Session { inventory: Arc::new(inventory), ..Session::clone(&self.session) })
     }
 
-    /// Performs an operation until it has an answer.
+    /// Performs an operation until it has an answer. The logs attribute all that it does to its step.
+    pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
+        let span = spans::of(&self.plan, &operation);
+        let is_undo = matches!(operation, Operation::Undo { .. } | Operation::Clean { undo: 1.., .. });
+        let origin = Origin { step: operation.step(), is_undo };
+        let can_fail = origin.step.is_some() || matches!(operation, Operation::Hook { .. });
+        let log = self.log.clone();
+
+        let mut work = self.work(operation, calls);
+        if let Some(log) = log
+            && can_fail
+        {
+            work = log.attribute(origin, work);
+        }
+        if span.is_disabled() { work } else { Box::pin(work.instrument(span)) }
+    }
+
+    /// Returns the work of an operation.
     ///
     /// Each kind of operation has a separate future, which is as small as possible, because a hundred thousand
     /// steps may wait at the same time.
-    pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
+    fn work(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
         let warnings = self.warnings.clone();
         match operation {
             Operation::Probe(step, attempt) => {
@@ -768,7 +789,7 @@ async fn guarded<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<
     match AssertUnwindSafe(future).catch_unwind().await {
         Ok(result) => result,
         Err(panic) => Err(Failure::last(format!("a bug in kup: {}", panic_message(&*panic)))
-            .with_hint("report it with the journal of this run; other steps continue")),
+            .with_hint("report it, and attach the file from `kup runs pack`; other steps continue")),
     }
 }
 

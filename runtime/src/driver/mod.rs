@@ -28,6 +28,7 @@ mod question;
 mod rebuild;
 mod script_action;
 mod script_context;
+mod spans;
 mod window;
 
 #[cfg(test)]
@@ -46,6 +47,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::action::Actions;
 use crate::hinted::Hinted;
 use crate::journal::{Journal, JournalError};
+use crate::logs::CommandLog;
 use crate::port::Clock;
 use crate::session::Session;
 use crate::{local_files, recording};
@@ -175,13 +177,17 @@ impl<'a> Driver<'a> {
         scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
 
         let (sender, results) = mpsc::unbounded_channel();
+        let plan = scheduler.plan().clone();
+        let log = actions.command_log.clone();
+        let log = log.map(|file| Arc::new(CommandLog::new(file, plan.clone(), session.clone())));
         if actions.records_commands {
             let sender = sender.clone();
             let send =
                 move |sent| drop(sender.send(Input::Observed(Box::new(Event::CommandSent(Box::new(sent))))));
-            session.ports = recording::ports(&session, send);
+            session.ports = recording::ports(&session, log.clone(), send);
         }
-        let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
+        let mut executor = Executor::new(plan, actions, session, sender);
+        executor.log = log;
         let _watch = executor.watch_applications(&scheduler.state().applications);
         executor.start_node_tests(scheduler.state());
         if executor.node_tests.is_some() {
@@ -307,6 +313,10 @@ impl<'a> Driver<'a> {
             if let Some(applications) = &self.executor.applications {
                 applications.note(&event);
             }
+            if let Some(failed) = self.executor.log.as_ref().and_then(|log| log.note(&event)) {
+                self.tasks.cleaning.spawn(failed.write(self.executor.actions.node_logs));
+            }
+            spans::note(&self.executor.plan, &event);
             (self.sink)(at, &event);
             self.unsettled.note(&self.executor.plan, &event);
             if let Event::RunFinished { outcome } = event {
@@ -448,7 +458,7 @@ async fn within<T>(clock: &dyn Clock, limit: u64, future: impl Future<Output = T
 #[derive(Default)]
 struct Tasks {
     set: JoinSet<()>,
-    /// Clean-ups. Only the end of the run waits for them.
+    /// Clean-ups, and the logs of failed steps. Only the end of the run waits for them.
     cleaning: JoinSet<()>,
     of: HashMap<StepId, AbortHandle>,
 }

@@ -5,6 +5,7 @@
 //! ROOT/runs/20261121-120305-4f2a/     0700
 //!     plan.json                       0600  the plan and the inventory, so that any kup can continue the run
 //!     journal.jsonl                   0600  the header, then the events; each line has a hash over the ones before
+//!     logs/                           0700  see [`crate::logs`]
 //! ```
 //!
 //! A run can be packed into one file ([`RunDir::pack`]), so that another host can take it over. It can also be in Secrets of

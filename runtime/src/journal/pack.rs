@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::JournalError;
 use super::format::digest;
 use super::store::{RunDir, Store, sync, write_private};
+use crate::logs;
 
 /// The files of a run. Every run has the first two, and the others only if it needs them.
 const FILES: [&str; 7] = [
@@ -61,7 +62,8 @@ impl Head {
         let mut rest = body;
         let mut files = Vec::new();
         for part in &self.files {
-            if !FILES.contains(&part.name.as_str()) || files.iter().any(|(name, _)| *name == part.name) {
+            let is_known = FILES.contains(&part.name.as_str()) || is_log(&part.name);
+            if !is_known || files.iter().any(|(name, _)| *name == part.name) {
                 return Err(not_packed(&format!("it contains the file `{}`", part.name)));
             }
             let (bytes, more) =
@@ -77,6 +79,11 @@ impl Head {
         }
         Ok(files)
     }
+}
+
+/// Returns whether a name in a packed run is that of a log.
+fn is_log(name: &str) -> bool {
+    name.split_once('/').is_some_and(|(directory, file)| directory == logs::DIRECTORY && logs::is_log(file))
 }
 
 fn not_packed(why: &str) -> JournalError {
@@ -106,9 +113,21 @@ pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
 impl RunDir {
     /// Returns the whole run as one file.
     pub fn pack(&self) -> Result<Vec<u8>, JournalError> {
+        let directory = self.path().join(logs::DIRECTORY);
+        let logs = logs::files_in(&directory).map_err(JournalError::read(&directory))?;
+        let names: Vec<String> = logs.iter().map(|file| format!("{}/{file}", logs::DIRECTORY)).collect();
+        self.pack_with(&names)
+    }
+
+    /// Returns only what another machine needs to continue the run. Logs are too large for Secrets.
+    pub fn pack_without_logs(&self) -> Result<Vec<u8>, JournalError> {
+        self.pack_with(&[])
+    }
+
+    fn pack_with(&self, logs: &[String]) -> Result<Vec<u8>, JournalError> {
         let mut files = Vec::new();
         let mut body = Vec::new();
-        for name in FILES {
+        for name in FILES.into_iter().chain(logs.iter().map(String::as_str)) {
             let path = self.path().join(name);
             let bytes = match fs::read(&path) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound && FILES[2..].contains(&name) => continue,
@@ -138,6 +157,9 @@ impl Store {
         let _ = fs::remove_dir_all(&part);
         let written = DirBuilder::new().recursive(true).mode(0o700).create(&part).and_then(|()| {
             for (name, bytes) in &files {
+                if is_log(name) {
+                    DirBuilder::new().recursive(true).mode(0o700).create(part.join(logs::DIRECTORY))?;
+                }
                 write_private(&part.join(name), bytes)?.sync_all()?;
             }
             sync(&part)?;

@@ -38,7 +38,7 @@ pub(super) fn systemd_run(process: &Process, args: &[&str]) -> Output {
         [("PATH", PATH)].into_iter().chain(variables).map(|(k, v)| (k.into(), v.into())).collect();
     // Variables are expanded only in the arguments, not in the name of the program.
     let argv = [vec![program.to_string()], expanded(&argv[1..], &env)].concat();
-    let command = Command { argv, env, root: true, changes: true, stdin: Vec::new(), tools: String::new() };
+    let command = Command { argv, env, root: true, changes: true, ..Command::default() };
     let remains = options.setting(&PROPERTY, "RemainAfterExit") == Some("yes");
     let task =
         tokio::spawn(run_unit(process.detached(files[0].clone()), command, name.clone(), files, remains));

@@ -49,6 +49,10 @@ pub(crate) fn verbs() -> Vec<Verb> {
 }
 
 /// Returns the command for a line of the user that only reads. On a node it runs as root.
-fn reading_line(host: &Host, line: &str) -> Command {
-    Command { root: !host.is_local(), ..Command::read(["sh", "-c", line]) }
+fn reading_line(cx: &Context, host: &Host, line: &str) -> Command {
+    Command {
+        root: !host.is_local(),
+        sensitive: result::is_sensitive(cx),
+        ..Command::read(["sh", "-c", line])
+    }
 }

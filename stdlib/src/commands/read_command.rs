@@ -19,7 +19,7 @@ impl Action for ReadCommand {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let output = host.run(reading_line(&host, args::text(cx, "line")?)).await?;
+        let output = host.run(reading_line(cx, &host, args::text(cx, "line")?)).await?;
         if !output.ok() {
             return Err(failure::exit_code(&result::shown(cx, output)));
         }

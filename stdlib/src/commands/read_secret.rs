@@ -49,7 +49,7 @@ pub(super) async fn reveal(cx: &Context, value: Option<&Value>) -> Result<Option
 
 /// Runs the command. From now on, its output is masked.
 async fn read(cx: &Context, host: &Host, line: &str) -> Result<(Secret, String)> {
-    let output = host.run(reading_line(host, line)).await?;
+    let output = host.run(Command { sensitive: true, ..reading_line(cx, host, line) }).await?;
     let hint = format!("kup hides its output: run `{line}` on {} to see it", host.name);
     if !output.ok() {
         return Err(Failure::transient(format!("exit code {}", output.code)).with_hint(hint));

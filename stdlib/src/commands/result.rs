@@ -23,7 +23,7 @@ pub(super) fn check(cx: &Context) -> Result<()> {
 /// Returns the output of a command as kup may show and store it.
 pub(super) fn shown(cx: &Context, output: Output) -> Output {
     if is_sensitive(cx) {
-        return Output { stdout: "(sensitive output)".to_string(), stderr: String::new(), ..output };
+        return output.hidden();
     }
     cx.secrets.mask_output(output)
 }

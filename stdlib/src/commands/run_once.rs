@@ -8,8 +8,8 @@ use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
 use crate::commands::own_edits::OwnEdits;
 use crate::commands::{host_notes, kept_files, read_secret, reading_line, result};
-use crate::host::FOLDER;
 use crate::host::background::Unit;
+use crate::host::{FOLDER, unit_log};
 use crate::verb::*;
 
 const WHAT: &str = "the command";
@@ -25,7 +25,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
         // The changes of a failed attempt can satisfy `unless`.
-        if host.run(reading_line(&host, unless)).await?.ok() && !kept_files::is_half_done(cx, &host).await? {
+        if host.run(reading_line(cx, &host, unless)).await?.ok()
+            && !kept_files::is_half_done(cx, &host).await?
+        {
             return Ok(done("`unless` says that it is done"));
         }
     }
@@ -35,7 +37,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
 
 /// Runs the command, or starts it as a detached unit if the step is `long`.
 pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Result<Progress> {
-    let mut command = Command { root: !host.is_local(), ..Command::change(argv) };
+    let mut command =
+        Command { root: !host.is_local(), sensitive: result::is_sensitive(cx), ..Command::change(argv) };
     let detached = cx.long && !host.is_local();
     if let Some(content) = read_secret::reveal(cx, cx.args.get("stdin")).await? {
         if detached {
@@ -135,6 +138,8 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
 }
 
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
+    unit_log::log_failed_jobs(host, &output);
+
     // Without this note, the undo saves a copy of each file that it replaces.
     let has_failed = !output.ok();
     retried(&cx.ports, || kept_files::finish(cx, host, has_failed)).await.or_log();

@@ -34,7 +34,7 @@ impl Action for WaitUntil {
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let every = args::duration(cx, "every")?;
-        let line = reading_line(&host, args::text(cx, "line")?);
+        let line = reading_line(cx, &host, args::text(cx, "line")?);
         let answer = host.answered(host.shell.run(&line).await)?;
         Ok(match answer {
             Ok(output) if output.ok() => Progress::Done(Value::Text(result::of(cx, output)?)),

@@ -231,22 +231,33 @@ async fn crashing(
         return Reason::default().blaming(culprit.lasting());
     }
 
-    let log = last_log(session, pod, node, end).await;
+    // The log of an application can have the data of its users, so it stays out of the journal and the logs.
+    let is_system = node::is_critical(&pod.metadata, pod.spec.as_ref());
+    let log = last_log(session, pod, node, end, is_system).await;
     let line = cause::decisive_line(&log);
     let is_own_fault =
         !log.is_empty() && !STOPPED.contains(&end.exit_code) && !cause::needs_another(line.unwrap_or(&log));
 
-    // The log of an application can have the data of its users, so it stays out of the journal.
-    let is_system = node::is_critical(&pod.metadata, pod.spec.as_ref());
     let causes = cause::quoted(line.filter(|_| is_system));
     causes.blaming(if is_own_fault { culprit.lasting() } else { culprit })
 }
 
 /// Returns what a pod has logged since the start of the container that has ended.
-async fn last_log(session: &Session, pod: &Pod, node: &str, end: &ContainerStateTerminated) -> String {
+async fn last_log(
+    session: &Session,
+    pod: &Pod,
+    node: &str,
+    end: &ContainerStateTerminated,
+    is_system: bool,
+) -> String {
     let Some(node) = session.inventory.nodes.get(node) else { return String::new() };
     let host = Host::on(&session.ports, node);
-    let log = pod_log::read(&host, api::namespace(&pod.metadata), api::name(&pod.metadata)).await;
+    let (namespace, name) = (api::namespace(&pod.metadata), api::name(&pod.metadata));
+    if is_system {
+        pod_log::log_on_failure(&host, namespace, name);
+    }
+
+    let log = pod_log::read(&host, namespace, name).await;
     match &end.started_at {
         Some(start) => pod_log::since(&log, start.0),
         None => log,

@@ -15,13 +15,14 @@
 //! Messages show the parameter `what` as it is: words such as "the download", or a command in backticks.
 
 use runtime::action::BackgroundWork;
+use runtime::logs::{self, NodeLog};
 use runtime::port::ShellError;
 use serde::Serialize;
 
 use crate::basics::*;
-use crate::handle;
 use crate::host::systemd::{self, property};
-use crate::host::{Host, failure, hash, is_away};
+use crate::host::{Host, failure, hash, is_away, unit_log};
+use crate::{args, handle};
 
 /// The folder for the output of the units.
 pub(crate) const FOLDER: &str = "/run/kup";
@@ -191,16 +192,23 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
         Err(error) if is_away(&error) => return Ok(Unit::Away),
         Err(error) => return Err(failure::shell(&error)),
     };
+    let sensitive = args::is_true(cx, "sensitive");
     if !properties.ended() {
+        // After a timeout, nothing else reads the output so far.
+        let print = Command::read(["cat", &path(&unit, "out"), &path(&unit, "err")]).as_root();
+        logs::on_failure(NodeLog {
+            node: host.name.clone(),
+            source: unit.clone(),
+            command: Command { sensitive, ..print },
+        });
+
         let tail = Command::read(["tail", "-c", "4096", &path(&unit, "out")]).as_root();
         return Ok(match host.shell.run(&tail).await {
             Ok(output) => Unit::Runs(last_line(&cx.secrets.mask(output.stdout))),
             Err(_) => Unit::Away,
         });
     }
-    if let Some(node) = &host.node {
-        cx.ports.shells.unit_has_ended(&node.ssh, &unit, properties.code());
-    }
+
     let mut output = Output { code: properties.code(), ..Output::default() };
     for (stream, name) in [(&mut output.stdout, "out"), (&mut output.stderr, "err")] {
         match host.shell.read(&path(&unit, name)).await {
@@ -208,6 +216,12 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
             Err(error) if is_away(&error) => return Ok(Unit::Away),
             Err(error) => return Err(failure::shell(&error)),
         }
+    }
+
+    unit_log::log_failed_jobs(host, &output);
+    if let Some(node) = &host.node {
+        let logged = if sensitive { &output.hidden() } else { &output };
+        cx.ports.shells.unit_has_ended(&node.ssh, &unit, logged);
     }
     Ok(Unit::Ended(output))
 }

@@ -162,6 +162,7 @@ impl Host {
 
     async fn output_of(&self, command: &Command) -> Result<Output> {
         let output = self.shell.run(command).await.map_err(|error| failure::shell(&error))?;
+        unit_log::log_failed_jobs(self, &output);
 
         // Only the caller knows what the exit code of a script means.
         let is_script = command.argv.iter().any(|word| word == "sh" || word == "bash");

@@ -2,6 +2,7 @@
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
 use jiff::Timestamp;
+use runtime::logs::{self, NodeLog};
 
 use crate::basics::*;
 use crate::host::{Host, cause};
@@ -12,8 +13,20 @@ pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
     if !host.has_systemd() {
         return String::new();
     }
-    let command = Command::read(scripts::POD_LOG.argv(&[&format!("{namespace}_{pod}")]));
-    host.run(command.as_root()).await.or_log().map(|output| output.stdout).unwrap_or_default()
+    let command = Command { sensitive: true, ..command(namespace, pod) };
+    host.run(command).await.or_log().map(|output| output.stdout).unwrap_or_default()
+}
+
+/// Adds the log of a system pod to the run's log if the current step fails. That of an application can contain user data.
+pub(crate) fn log_on_failure(host: &Host, namespace: &str, pod: &str) {
+    if host.has_systemd() {
+        let source = format!("{namespace}/{pod}");
+        logs::on_failure(NodeLog { node: host.name.clone(), source, command: command(namespace, pod) });
+    }
+}
+
+fn command(namespace: &str, pod: &str) -> Command {
+    Command::read(scripts::POD_LOG.argv(&[&format!("{namespace}_{pod}")])).as_root()
 }
 
 /// Returns the lines of a log from a time on. The runtime begins each line with its time.
@@ -26,7 +39,9 @@ pub(crate) fn since(log: &str, start: Timestamp) -> String {
 
 /// Returns the error with which a component of the control plane has ended; empty if its log has none.
 pub(crate) async fn of_component(host: &Host, component: &str) -> Reason {
-    let log = read(host, "kube-system", &format!("{component}-{}", host.name)).await;
+    let pod = format!("{component}-{}", host.name);
+    log_on_failure(host, "kube-system", &pod);
+    let log = read(host, "kube-system", &pod).await;
     cause::quoted(cause::fatal_line(&log))
 }
 

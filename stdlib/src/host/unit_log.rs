@@ -1,10 +1,15 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
+use runtime::logs::{self, NodeLog};
+use runtime::port::Ports;
+
 use crate::basics::*;
-use crate::host::{Host, cause, failure, runtimes};
+use crate::host::{Host, cause, failure, rancher, runtimes};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
+/// Enough for one whole start of a kubelet.
+const LINES_TO_LOG: &str = "300";
 /// Earlier lines of a process often have errors that it has survived.
 const LINES_TO_JUDGE: usize = 40;
 
@@ -61,7 +66,44 @@ fn error_of_runtime(journal: &str) -> Option<&str> {
     Some(line.find("msg=").map_or(line, |at| &line[at + "msg=".len()..]))
 }
 
+/// Adds the journal of a unit to the run's log if the current step fails.
+pub(crate) fn log_on_failure(host: &Host, unit: &str) {
+    if !host.is_local() {
+        logs::on_failure(recent_journal(&host.name, unit.trim_end_matches(".service")));
+    }
+}
+
+/// Does the same for each unit that a failed command could not start, also from a script or a package.
+pub(crate) fn log_failed_jobs(host: &Host, output: &Output) {
+    if output.ok() {
+        return;
+    }
+    // systemd: src/shared/bus-wait-for-jobs.c
+    for line in output.stdout.lines().chain(output.stderr.lines()) {
+        if let Some((unit, _)) = line.strip_prefix("Job for ").and_then(|rest| rest.split_once(" failed")) {
+            log_on_failure(host, unit);
+        }
+    }
+}
+
+/// Returns the journals that explain most problems of a node: those of its container runtime and its kubelet.
+pub(crate) fn of_node(ports: &Ports, node: &Node) -> Vec<NodeLog> {
+    let host = Host::on(ports, node);
+    if !host.has_systemd() || node.outside_cluster {
+        return Vec::new();
+    }
+    let units = runtimes::units(node).into_iter().take(1).chain([rancher::kubelet_unit(&host)]);
+    units.map(|unit| recent_journal(&node.name, unit)).collect()
+}
+
+fn recent_journal(node: &str, unit: &str) -> NodeLog {
+    // With `--since`, systemd 252 prints the first lines instead of the last.
+    let argv = ["journalctl", "-u", unit, "-n", LINES_TO_LOG, "--no-pager", "-o", "short-iso"];
+    NodeLog { node: node.to_string(), source: unit.to_string(), command: Command::read(argv).as_root() }
+}
+
 async fn read(host: &Host, unit: &str) -> Option<String> {
+    log_on_failure(host, unit);
     let command = Command::read(["journalctl", "-u", unit, "-n", LINES_TO_READ, "--no-pager", "-o", "cat"]);
     host.shell.run(&command.as_root()).await.or_log().map(|output| output.stdout)
 }

@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use super::format::digest;
 use super::{JournalError, RunDir, Store};
 use crate::hinted::Hinted;
+use crate::logs;
 use crate::port::api_message;
 
 pub use writer::{SecretStorage, Writer, run_on};
@@ -198,12 +199,18 @@ impl RunCopy {
         self.is_alive
     }
 
-    /// Writes the run into a store. If the store has the run already, replaces it.
+    /// Writes the run into a store. If the store has the run already, replaces all but its logs, which exist only there.
     pub fn restore(&self, store: &Store) -> Result<RunDir, JournalError> {
+        // Without logs, a rename fails. After a kill between the two, the next call finds them here.
+        let aside = |folder: &RunDir| store.runs().join(format!(".logs-{}", folder.run()));
         if store.list()?.contains(&self.run) {
-            store.remove(&store.open(Some(&self.run))?)?;
+            let old = store.open(Some(&self.run))?;
+            let _ = std::fs::rename(old.path().join(logs::DIRECTORY), aside(&old));
+            store.remove(&old)?;
         }
+
         let folder = store.unpack(&self.files)?;
+        let _ = std::fs::rename(aside(&folder), folder.path().join(logs::DIRECTORY));
         folder.replace_journal(&self.journal)?;
         Ok(folder)
     }

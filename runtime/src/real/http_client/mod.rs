@@ -16,6 +16,7 @@ use hyper_rustls::ConfigBuilderExt;
 use rustls::ClientConfig;
 
 use self::connector::Connector;
+use crate::address::Address;
 use crate::port::HttpClient;
 use crate::script::Answer;
 
@@ -34,7 +35,13 @@ impl HttpClient for SystemHttpClient {
         let request = Request::builder().method(method).uri(url).body(body.to_string());
         let sent = tokio::time::timeout(TIMEOUT, ask(request, headers)).await;
         let late = || Err(format!("no answer within {} s", TIMEOUT.as_secs()));
-        sent.unwrap_or_else(|_| late()).unwrap_or_else(|error| Answer { error, ..Answer::default() })
+        let answer =
+            sent.unwrap_or_else(|_| late()).unwrap_or_else(|error| Answer { error, ..Answer::default() });
+
+        // The path of a webhook is often its secret.
+        let Answer { status, error, .. } = &answer;
+        tracing::debug!(target: "kup::http", status, %error, "{method} {}", Address(url).server());
+        answer
     }
 }
 

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1 as core;
 use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
 use crate::components::yaml::yaml;
 use crate::host::runtimes::Runtime;
+use crate::host::unit_log;
 use crate::kubeadm::reconfigure::write_static_pods;
 use crate::kubeadm::{options, patches, warnings};
 use crate::verb::*;
@@ -70,6 +71,7 @@ impl Action for JoinNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        unit_log::log_on_failure(&Host::of(cx)?, "kubelet");
         background::follow(cx, handle, WHAT, async |host, output| ended(cx, &host, handle, output).await)
             .await
     }
@@ -187,7 +189,7 @@ fn in_network(line: &str, other: IpAddr) -> Option<IpAddr> {
 /// Creates a token on a control plane node, and returns the part of the configuration with which a node uses it.
 async fn bootstrap_token(host: &Host) -> Result<Json> {
     let create = ["kubeadm", "token", "create", "--ttl", "30m", "--print-join-command"];
-    let said = host.ask(Command::change(create)).await?;
+    let said = host.ask(Command { sensitive: true, ..Command::change(create) }).await?;
     let after = |flag: &str| said.split_whitespace().skip_while(|word| *word != flag).nth(1);
     let [Some(endpoint), Some(token), Some(hash)] =
         ["join", "--token", "--discovery-token-ca-cert-hash"].map(after)
@@ -203,7 +205,7 @@ async fn bootstrap_token(host: &Host) -> Result<Json> {
 async fn certificate_key(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String> {
     let config = write_static_pods::write_configuration(cx, host, kept).await?;
     let upload = ["kubeadm", "init", "phase", "upload-certs", "--upload-certs", "--config", config];
-    let said = host.ask(Command::change(upload)).await;
+    let said = host.ask(Command { sensitive: true, ..Command::change(upload) }).await;
     host.change(&["rm", "-f", config]).await?;
     let said = said?;
     let is_key = |line: &&str| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit());

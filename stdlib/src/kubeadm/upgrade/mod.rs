@@ -10,7 +10,7 @@ use crate::components::etcd::cluster::Etcd;
 use crate::components::installers;
 use crate::host::background::Unit;
 use crate::host::cause::{decisive_line, quoted};
-use crate::host::pod_log;
+use crate::host::{pod_log, unit_log};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::warnings::KeepWarnings;
 use crate::kubeadm::{emulation, installer, set_version, warnings};
@@ -286,6 +286,7 @@ impl Upgrade {
     pub(crate) async fn follow(self, cx: &Context, handle: &Value, result: Value) -> Result<Progress> {
         let host = &Host::of(cx)?;
         let what = &format!("`{}`", self.words());
+        unit_log::log_on_failure(host, "kubelet");
         match background::poll(cx, host, handle, what).await {
             Ok(Unit::Ended(output)) if output.ok() => {
                 finish(cx, host).await.map(|()| warnings::done(cx, result, output))

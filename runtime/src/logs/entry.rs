@@ -1,0 +1,150 @@
+//! One line of the command log, and the cleaning of its output.
+
+use dsl::printed::printable;
+use serde::{Deserialize, Serialize};
+
+use crate::port::Output;
+use crate::secret::{MASK, Secrets};
+
+/// The maximum number of bytes that an entry keeps of stdout, and of stderr.
+const MAX_OUTPUT: usize = 1 << 20;
+
+/// An entry of the command log. `kup logs --json` prints the same fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// What it describes.
+    pub kind: EntryKind,
+    /// When the command ended or the step failed, in milliseconds since the Unix epoch.
+    pub time: u64,
+    /// The key of the step, if the entry belongs to one.
+    pub step: Option<String>,
+    /// The node of that step.
+    pub node: Option<String>,
+    /// Whether the step was being undone.
+    pub undo: bool,
+    /// Where the command ran: a node, `local` or `API`. For a failure, the node that caused it.
+    pub host: Option<String>,
+    /// The command line, or the message.
+    pub text: String,
+    /// How it ended, such as `exit code 1`.
+    pub result: String,
+    /// Whether that is a failure.
+    pub failed: bool,
+    /// The standard output. For a failure, its details.
+    pub stdout: String,
+    /// The standard error output.
+    pub stderr: String,
+}
+
+/// The kinds of entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EntryKind {
+    /// A command or an API write of the run.
+    #[default]
+    Command,
+    /// A log that kup fetched from a node because a step failed.
+    NodeLog,
+    /// A failed attempt, undo or hook.
+    Failure,
+    /// Lost entries.
+    Gap,
+}
+
+impl Entry {
+    pub(super) fn gap(text: &str) -> Entry {
+        Entry { kind: EntryKind::Gap, text: text.to_string(), ..Entry::default() }
+    }
+
+    /// Returns the part of an entry that says how a command has ended.
+    pub(crate) fn of_output(output: &Output, is_sensitive: bool) -> Entry {
+        let Output { code, stdout, stderr } = if is_sensitive { output.hidden() } else { output.clone() };
+        Entry { result: format!("exit code {code}"), failed: code != 0, stdout, stderr, ..Entry::default() }
+    }
+
+    /// Returns the entry as it may be stored: printable, without secrets, and within the size limit.
+    pub(super) fn cleaned(self, secrets: &Secrets) -> Entry {
+        Entry {
+            text: secrets.mask(self.text),
+            result: secrets.mask(self.result),
+            stdout: cleaned(self.stdout, secrets),
+            stderr: cleaned(self.stderr, secrets),
+            ..self
+        }
+    }
+}
+
+fn cleaned(output: String, secrets: &Secrets) -> String {
+    if output.is_empty() {
+        return output;
+    }
+
+    // A progress bar redraws its line after each carriage return.
+    let lines = secrets.mask(output).replace("\r\n", "\n").replace('\r', "\n");
+    // Color codes can hide a secret from the first pass. The cut comes last, because it could split one.
+    shortened(without_keys(&secrets.mask(printable(&lines))))
+}
+
+/// Masks private keys in PEM files and kubeconfigs. kup knows nothing about these, but a script may print one.
+fn without_keys(output: &str) -> String {
+    const IN_KUBECONFIG: &str = "client-key-data: ";
+    let is_base64 =
+        |line: &str| line.trim().bytes().all(|b| b.is_ascii_alphanumeric() || b"+/=".contains(&b));
+
+    let mut kept = Vec::new();
+    let mut is_in_key = false;
+    for line in output.trim_end().lines() {
+        if is_in_key && is_base64(line) {
+            continue;
+        }
+        is_in_key = line.contains("-----BEGIN ") && line.ends_with("PRIVATE KEY-----");
+        match line.split_once(IN_KUBECONFIG) {
+            _ if is_in_key => kept.push(format!("{line}\n{MASK}")),
+            Some((before, _)) => kept.push(format!("{before}{IN_KUBECONFIG}{MASK}")),
+            None => kept.push(line.to_string()),
+        }
+    }
+    kept.join("\n")
+}
+
+/// Removes the middle of an output that exceeds the limit.
+fn shortened(output: String) -> String {
+    if output.len() <= MAX_OUTPUT {
+        return output;
+    }
+    let head = output.floor_char_boundary(MAX_OUTPUT / 2);
+    let tail = output.ceil_char_boundary(output.len() - MAX_OUTPUT / 2);
+    format!("{}\n[kup omitted {} bytes]\n{}", &output[..head], tail - head, &output[tail..])
+}
+
+#[cfg(test)]
+mod tests {
+    use dsl::value::Secret;
+
+    use super::*;
+
+    #[test]
+    fn a_long_output_keeps_both_ends_and_no_part_of_a_secret() {
+        let secrets = Secrets::closed();
+        secrets.remember(&Secret::Env("TOKEN".into()), "zq9-zq9-zq9-zq9");
+        let filler = "ü".repeat(MAX_OUTPUT / 4 - 8);
+        let output =
+            format!("first\n{filler}zq9-zq9-zq9-zq9{filler}{filler}\nzq9-zq9-\x1b[1mzq9-zq9\nlast\n");
+
+        let kept = cleaned(output, &secrets);
+        assert!(kept.starts_with("first\n") && kept.ends_with("\n***\nlast"));
+        assert!(kept.contains("\n[kup omitted ") && !kept.contains("zq9"));
+        assert!(kept.len() < MAX_OUTPUT + 40);
+    }
+
+    #[test]
+    fn private_keys_are_masked() {
+        let output = "-----BEGIN EC PRIVATE KEY-----\nMHcC+AQEE/\nAwEH==\n-----END EC PRIVATE KEY-----\n    \
+                      client-key-data: LS0tLS1C\n10%\r100%\r\ndone";
+        assert_eq!(
+            cleaned(output.to_string(), &Secrets::closed()),
+            "-----BEGIN EC PRIVATE KEY-----\n***\n-----END EC PRIVATE KEY-----\n    client-key-data: ***\n10%\n100%\ndone"
+        );
+    }
+}
