@@ -3,6 +3,7 @@
 
 mod cli;
 mod commands;
+mod debug_log;
 mod doc;
 mod html;
 mod layout;
@@ -13,7 +14,6 @@ mod run;
 mod style;
 mod terminal;
 
-use std::io::{self, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
@@ -33,13 +33,14 @@ pub fn start() -> ExitCode {
         Err(error) => return explain_arguments(error).into(),
     };
 
-    logging();
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
 
     let Args { global, mut command } = args;
+    let executes = executes_a_run(&command);
+    debug_log::install(executes);
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
         return Exit::Bug.into();
@@ -48,10 +49,10 @@ pub fn start() -> ExitCode {
     let cli = Cli::new(&global, global.options(&command));
 
     allow_many_files();
-    let executes = executes_a_run(&command);
     let exit = match catch_unwind(AssertUnwindSafe(|| commands::perform(&cli, command))) {
         Ok(Ok(exit)) => exit,
         Ok(Err(error)) => {
+            tracing::error!(exit = ?error.exit, "{}", error.message);
             cli.console.error(&error);
             error.exit
         }
@@ -110,9 +111,10 @@ fn report_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let text = without_secrets(&panic.to_string());
         let text = escape::printable(&text);
+        tracing::error!("{text}");
         Console::bug(&format!(
             "this is a bug in kup {}: {text}\nhint: a run that was interrupted can be resumed with `kup resume`\n\
-             hint: please report it with the lines above",
+             hint: please report it with the lines above, and for a run with the file from `kup runs pack`",
             env!("CARGO_PKG_VERSION"),
         ));
     }));
@@ -130,26 +132,5 @@ fn allow_many_files() {
         if is_enough || setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok() {
             return;
         }
-    }
-}
-
-/// Enables debug logs if `KUP_LOG` is set, for example `KUP_LOG=debug`.
-fn logging() {
-    if let Ok(filter) = tracing_subscriber::EnvFilter::try_from_env("KUP_LOG") {
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| Log).init();
-    }
-}
-
-/// Writes logs to stderr, without secrets. Each write has one complete message.
-struct Log;
-
-impl Write for Log {
-    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(without_secrets(&String::from_utf8_lossy(text)).as_bytes())?;
-        Ok(text.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
     }
 }
