@@ -263,6 +263,15 @@ pub(crate) enum Command {
         #[arg(value_name = "RUN NODE", num_args = 0..=2)]
         words: Vec<String>,
     },
+    /// Prints the commands of a run with their full output.
+    Logs {
+        /// A run, a node, or both: `kup logs`, `kup logs w2`, `kup logs RUN w2`.
+        #[arg(value_name = "RUN NODE", num_args = 0..=2)]
+        words: Vec<String>,
+        /// Keeps printing until the run pauses or ends.
+        #[arg(long, short)]
+        follow: bool,
+    },
     /// Writes a run as one HTML page to stdout.
     Report {
         /// The run [default: the last one].

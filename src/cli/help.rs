@@ -18,7 +18,7 @@ const COLUMNS: usize = 80;
 
 /// The groups of `kup help --all`, each with its commands. `kup --help` has only the first one.
 const GROUPS: [(&str, &str); 7] = [
-    ("Commands", "upgrade plan status why resume rollback doc"),
+    ("Commands", "upgrade plan status why logs resume rollback doc"),
     ("Prepare and practise", "hosts rbac check-apis rehearse capture tables"),
     ("Control a run", "approve pause retry skip abort takeover"),
     ("Look at runs", "watch report show runs"),

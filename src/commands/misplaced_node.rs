@@ -6,7 +6,7 @@ use operations::run::decision::{find_node, must_be_excludable, must_be_open, mus
 use operations::run::rollback::{is_rolled_back, node_must_have_way_back};
 use operations::{Context, Error, Exit, one_line, shell_word};
 
-use super::why::has_node;
+use super::run_and_node::has_node;
 use crate::cli::args::{ApproveArgs, Command, ResumeArgs};
 
 /// The word that a command has in the place of its run.

@@ -13,6 +13,7 @@ mod explain;
 mod fleet;
 mod fmt;
 mod hosts;
+mod logs;
 mod lsp;
 mod man;
 mod mcp;
@@ -27,6 +28,7 @@ mod resume;
 mod rollback;
 mod rollback_step;
 mod run;
+mod run_and_node;
 mod runs;
 mod show;
 mod status;
@@ -89,6 +91,7 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Approve(args) => approve::approve(cli, &args),
         Command::Status { run } => status::status(cli, run.as_deref()),
         Command::Why { words } => why::why(cli, &words),
+        Command::Logs { words, follow } => logs::logs(cli, &words, follow),
         Command::Report { run } => report::report(cli, run.as_deref()),
         Command::Watch { run, web: false, port: _ } => watch::watch(cli, run.as_deref()),
         Command::Watch { run, web: true, port } => watch::watch_web(cli, run.as_deref(), port),

@@ -1,12 +1,9 @@
 //! `kup why [RUN] [NODE]`: explains why something is waiting or has failed, as a tree of causes.
 
-use std::collections::BTreeSet;
-
-use engine::plan::Plan;
 use operations::advice::{next_command, remaining};
-use operations::record::run_record::RunRecord;
-use operations::{Error, Exit, Result, one_line};
+use operations::{Exit, Result, one_line};
 
+use super::run_and_node::{run_and_node, unknown_node};
 use crate::cli::Cli;
 use crate::report::why::{Cause, Kind};
 use crate::report::{Snapshot, node_lines, warn_of_exceptions, why_line};
@@ -63,30 +60,6 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Returns the run and the node that the words name. A single word can be either.
-fn run_and_node<'w>(cli: &Cli, words: &'w [String]) -> Result<(RunRecord, Option<&'w str>)> {
-    let open = |run: Option<&str>| RunRecord::open(&cli.context, run);
-    let word = match words {
-        [] => return Ok((open(None)?, None)),
-        [run, node, ..] => return Ok((open(Some(run.as_str()))?, Some(node.as_str()))),
-        [word] => word.as_str(),
-    };
-    if cli.context.store()?.get(word).is_some() {
-        return Ok((open(Some(word))?, None));
-    }
-
-    let latest = open(None);
-    let is_node = latest
-        .as_ref()
-        .is_ok_and(|latest| has_node(&latest.stored.plan, word) || latest.exceptions().of(word).is_some());
-    if !is_node && let Ok(saved) = open(Some(word)) {
-        return Ok((saved, None));
-    }
-
-    // A word that is neither a node nor a run is most likely a misspelled node.
-    Ok((latest?, Some(word)))
-}
-
 fn print_cause(console: Console, cause: &Cause, depth: usize, side_by_side: bool) {
     let mark = if side_by_side { "" } else { "<- " };
     let head = format!("{}{mark}", "  ".repeat(depth));
@@ -104,17 +77,4 @@ fn collect_hints<'c>(cause: &'c Cause, hints: &mut Vec<&'c str>) {
     for inner in &cause.causes {
         collect_hints(inner, hints);
     }
-}
-
-pub(super) fn has_node(plan: &Plan, node: &str) -> bool {
-    plan.steps.iter().any(|step| step.node.as_deref() == Some(node))
-}
-
-fn unknown_node(saved: &RunRecord, node: &str) -> Error {
-    const NAMED: usize = 8;
-    let nodes: BTreeSet<&str> = saved.plan().steps.iter().filter_map(|step| step.node.as_deref()).collect();
-    let more = if nodes.len() > NAMED { ", ..." } else { "" };
-    let named = nodes.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-    Error::usage(format!("run {} does nothing on a node `{node}`", saved.id()))
-        .hint(format!("it has steps on {named}{more}"))
 }

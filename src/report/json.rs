@@ -584,6 +584,7 @@ mod tests {
                 "playbook" => line(&serde_json::from_str::<Playbook>(example).unwrap()),
                 "word" => line(&serde_json::from_str::<Word>(example).unwrap()),
                 "page" => line(&serde_json::from_str::<PageLine>(example).unwrap()),
+                "log" => line(&serde_json::from_str::<Typed<runtime::logs::Entry>>(example).unwrap()),
                 "why" => line(&serde_json::from_str::<Typed<WhyLine>>(example).unwrap()),
                 "status" => line(&serde_json::from_str::<Typed<StatusLine>>(example).unwrap()),
                 "rehearsal" => line(&serde_json::from_str::<Typed<Summary>>(example).unwrap()),
@@ -610,6 +611,7 @@ mod tests {
         "plan",
         "checked",
         "formatted",
+        "log",
         "why",
         "status",
     ];

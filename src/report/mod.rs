@@ -11,6 +11,7 @@ pub(crate) mod fleet_metrics;
 mod harm;
 mod json;
 mod json_events;
+pub(crate) mod logs;
 mod node_lines;
 pub(crate) mod package_plans;
 mod page;

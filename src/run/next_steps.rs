@@ -1,5 +1,7 @@
 //! Prints what a user can do next with a run, and which of its files have changed.
 
+use std::collections::BTreeSet;
+
 use operations::advice::addons::unapplied_correction;
 use operations::advice::next_command::{
     accepting, alternatives, explanation, for_person, for_run, node_rollbacks, verb_for_person,
@@ -14,7 +16,7 @@ use operations::record::culprits;
 use operations::record::open_runs;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
-use operations::{one_line, printable};
+use operations::{one_line, printable, shell_word};
 use stdlib::finding::{OLD_NODES, OTHER_TOOL};
 
 use crate::cli::Cli;
@@ -117,6 +119,12 @@ pub(crate) fn last_screen(
     if spent.has_waited() && saved.is_over() {
         sentences.push(format!("The whole run had {}.", spent.text()));
     }
+    if !run.alive
+        && let Some(node) = node_for_logs(saved)
+    {
+        let command = verb_for_person(&cli.context, saved, "logs");
+        sentences.push(format!("`{command}{node}` shows the full output."));
+    }
     if saved.is_over() {
         sentences.push(format!("`{}` has the details.", verb_for_person(&cli.context, saved, "report")));
     }
@@ -160,6 +168,10 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if !failures.is_empty() {
         cli.console.say(&format!("\n{}", failures.join("\n")));
     }
+    if let Some(node) = node_for_logs(saved) {
+        let command = saved.options.complete(&format!("kup logs {}{node}", saved.id()));
+        cli.console.say(&format!("{CYAN}logs{RESET}: {command}"));
+    }
     for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
         cli.console.say(&line);
     }
@@ -173,6 +185,25 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
         cli.console.say(&text);
     }
     print_next_commands(cli, saved);
+}
+
+/// Returns the last argument of `kup logs` after a pause or a failure. It is empty unless all failures are on one node.
+fn node_for_logs(saved: &RunRecord) -> Option<String> {
+    let failures = saved.unsolved_failures();
+    if failures.is_empty() && !saved.scheduler().is_stopped_by_a_problem() {
+        return None;
+    }
+
+    let mut nodes = BTreeSet::new();
+    for (step, failed) in failures {
+        let cause = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node());
+        let cause = cause.filter(|node| saved.stored.inventory.nodes.contains_key(*node));
+        nodes.insert(cause.or(saved.plan().subject(step)));
+    }
+    Some(match Vec::from_iter(nodes)[..] {
+        [Some(node)] => format!(" {}", printable(&shell_word(node))),
+        _ => String::new(),
+    })
 }
 
 /// Names the command that repairs a simulated node, if its fault has paused the run. ssh and kubectl do not reach it.

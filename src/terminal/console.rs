@@ -33,6 +33,11 @@ static IS_ASCII: LazyLock<bool> = LazyLock::new(|| {
 /// The width of a terminal that does not report its size, such as a serial console.
 const DEFAULT_WIDTH: usize = 80;
 
+/// Returns whether stdout accepts no more output, for example after `| head` has ended.
+pub(crate) fn is_closed() -> bool {
+    STDOUT_ERROR.get().is_some()
+}
+
 /// The output of the process.
 #[derive(Clone, Copy)]
 pub(crate) struct Console {

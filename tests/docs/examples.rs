@@ -29,7 +29,7 @@ const ASKING: [&str; 10] = [
 const SCENES: [(&[&str], &str); 17] = [
     (&["resume --without", "rollback --node", "skip", "abort"], "broken_worker"),
     (&["runs unpack"], "packed_run"),
-    (&["status", "why", "watch", "report", "show", "runs"], "broken_worker"),
+    (&["status", "why", "logs", "watch", "report", "show", "runs"], "broken_worker"),
     (&["resume", "retry"], "repaired_worker"),
     (&["takeover"], "unpacked_run"),
     (&["rollback", "approve"], "open_way_back"),

@@ -71,7 +71,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
         cordoned by this run: w2
         in the simulator, `kup runs repair w2` does the repair
         No application lacks pods now. The API did not answer for TIME, at most TIME at a
-        time. All times are simulated.
+        time. All times are simulated. `kup logs w2` shows the full output.
 
           after you have repaired w2  kup resume
           continue without w2         kup resume --without w2
