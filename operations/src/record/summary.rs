@@ -183,7 +183,7 @@ pub enum StepResult {
 
 impl Attempt {
     /// Returns whether no retry follows.
-    pub(crate) fn is_last(self) -> bool {
+    pub fn is_last(self) -> bool {
         matches!(self, Attempt::Last(_) | Attempt::LastUndo)
     }
 }

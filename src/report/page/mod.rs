@@ -6,6 +6,7 @@ mod axis;
 mod harm;
 mod history;
 mod live;
+mod output;
 
 use std::fmt::Write;
 
@@ -63,6 +64,7 @@ pub(crate) fn page(
     timeline(&mut out, plan, history);
     pauses(&mut out, history);
     failures(&mut out, plan, history);
+    output::of_failed_steps(&mut out, saved);
     decisions(&mut out, history);
     waits(&mut out, plan, history);
     steps(&mut out, plan, history, |id| snapshot.step_state(id) != StepState::Waiting);
