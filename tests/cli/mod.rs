@@ -14,6 +14,7 @@ mod fleet_apply;
 mod fmt;
 mod input;
 mod language;
+mod logs;
 mod lsp;
 mod mcp;
 mod new;

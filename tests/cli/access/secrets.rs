@@ -67,9 +67,10 @@ fn a_simulated_run_neither_prints_nor_stores_a_secret() {
     let done = ran.json();
     let said: Vec<&str> = done.iter().filter_map(|e| e["value"].as_str()).filter(|v| !v.is_empty()).collect();
     assert_eq!(said, ["***", "***"], "the output must be masked");
-    let shown: Vec<Ran> = ["status", "show RUN", "show RUN --json", "report RUN", "why", "why w1", "runs"]
-        .map(|line| kup.run(&line.replace("RUN", &run_id(&kup))).exits(0))
-        .into();
+    let shown: Vec<Ran> =
+        ["status", "show RUN", "show RUN --json", "report RUN", "why", "why w1", "logs", "runs"]
+            .map(|line| kup.run(&line.replace("RUN", &run_id(&kup))).exits(0))
+            .into();
     seen(&kup, &[&plan, &json, &ran]);
     seen(&kup, &shown.iter().collect::<Vec<_>>());
 }

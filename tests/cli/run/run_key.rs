@@ -47,7 +47,7 @@ const ABORT: &str = r#"{"do":"abort","by":"ann","why":"enough"}"#;
 
 const RUN: &str = "run app.kup --yes --sim 1+1@v1.33.4 --key dev-1";
 
-pub(super) fn wait_for(is_there: impl Fn() -> bool) {
+pub(crate) fn wait_for(is_there: impl Fn() -> bool) {
     let since = Instant::now();
     while !is_there() {
         assert!(since.elapsed() < Duration::from_secs(60), "it does not happen");
@@ -357,6 +357,10 @@ async fn a_run_in_secrets_continues_on_any_machine() {
     first.run(&run).exits(0).says("it is too late for this decision");
     first.run(&run).exits(0).says(&format!("run {name} has already ended: done"));
     person.run("status dev-1 --journal default").exits(0).prints("state: done");
+    // Each machine keeps the logs of its own part, also after it has fetched the run again.
+    second.run(&run).exits(0);
+    second.run("logs dev-1 --journal default").exits(0).prints("  | done").says("only the part of the run");
+    person.run("logs dev-1 --journal default").exits(2).says("logs are not stored in Secrets");
     person.run("watch dev-1 --journal default").exits(2).says("does not work with `--journal`");
     person.run("status dev-9 --journal default").exits(2).says("no run with the key `dev-9`");
     for command in ["status", "resume --yes", "rollback --yes"] {
