@@ -18,9 +18,6 @@ use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::style::{DIM, RESET, Style};
 use crate::terminal::questions;
 
-/// The rows for the summary. With the lines before and after it, it fits on a screen of 24 rows.
-const ROWS: usize = 17;
-
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
 pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
     let console = cli.console;
@@ -60,11 +57,10 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         forecast(&cli.context, args, &mut planned).await;
 
         let has_summary = shows_summary(console) && !form.markdown && !form.steps;
-        let findings = Findings::new(cli, args, &request, &planned).await;
+        let findings = Findings::new(cli, args, &request, &planned);
         let entered = Entered { name: "plan", ..Entered::default() };
         if has_summary {
-            // The findings are the whole result of a plan that only checks.
-            findings.print_summary(&entered, if planned.plan.has_work() { ROWS } else { usize::MAX });
+            findings.print_summary(&entered);
         } else if form.markdown {
             findings.print(&entered);
             if let Some(run) = continues {

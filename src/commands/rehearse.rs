@@ -121,7 +121,7 @@ impl Job<'_> {
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         let Ok(runnable) = Runnable::of(&planned) else {
             let entered = Entered { name: "rehearse", ..Entered::default() };
-            let found = sim::runtime().block_on(Findings::new(cli, &self.run, &request, &planned));
+            let found = Findings::new(cli, &self.run, &request, &planned);
             found.print(&entered);
             self.print_preparations(&findings(&found.verdict));
             return Ok(Exit::Blocked);
@@ -160,7 +160,7 @@ impl Job<'_> {
     fn forecast(&self, mut planned: Planned, rehearsals: &Rehearsals<'_>) -> Forecast {
         forecast_rehearsal(&self.cli.context, &self.run, &mut planned, rehearsals.simulation);
         let times = planned.times.take();
-        let verdict = Verdict::of_plan(&planned, &[]);
+        let verdict = Verdict::of_plan(&planned);
         Forecast { times, applications: planned.drains.applications, verdict }
     }
 

@@ -25,9 +25,6 @@ use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::{Console, questions};
 
-/// The rows for the summary of a plan. With the command, a note and the question, it fits on a screen of 24 rows.
-const ROWS_BEFORE_QUESTION: usize = 20;
-
 /// A [`RunCommand`] with its options in the form that the operations take. `kup upgrade` adds its playbook to them.
 pub(super) struct NewRun {
     pub(super) args: RunOptions,
@@ -115,9 +112,9 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
             let (needed, optional) = offers.open(&planned, &given);
             let mut accepted = offers.ask(needed);
             if accepted.is_empty() {
-                let findings = Findings::new(cli, &args, request, &planned).await;
+                let findings = Findings::new(cli, &args, request, &planned);
                 must_be_ready(console, command, &findings, &entered)?;
-                show(console, &findings, &entered, ROWS_BEFORE_QUESTION.saturating_sub(optional.len()));
+                show(console, &findings, &entered);
                 accepted = offers.ask(optional);
                 if accepted.is_empty() {
                     confirm(console, &findings, &entered)?;
@@ -170,7 +167,7 @@ fn must_be_ready(
 ) -> Result<()> {
     if findings.verdict.is_blocked() {
         if shows_summary(console) {
-            findings.print_summary(entered, ROWS_BEFORE_QUESTION);
+            findings.print_summary(entered);
         } else {
             findings.print(entered);
         }
@@ -189,14 +186,14 @@ fn must_be_ready(
     Ok(())
 }
 
-/// Shows a plan that can run. Before a question, its summary has about `room` rows.
-fn show(console: Console, findings: &Findings<'_>, entered: &Entered, room: usize) {
+/// Shows a plan that can run.
+fn show(console: Console, findings: &Findings<'_>, entered: &Entered) {
     let view = findings.view();
     let planned = view.planned;
     let asks = planned.plan.has_work() && !entered.yes;
     let has_summary = shows_summary(console);
     if has_summary {
-        findings.print_summary(entered, if asks { room } else { usize::MAX });
+        findings.print_summary(entered);
     } else if asks && console.style != Style::Json {
         findings.print_with_plan(entered, Depth::Details);
     } else {

@@ -5,25 +5,24 @@ use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
-use engine::problem::{Accepted, Failure, accepting};
-use indexmap::IndexMap;
+use engine::problem::{Accepted, accepting};
 use operations::advice::before_run::{WayOut, accepted_names, way_out, with_values};
 use operations::library::shipped;
 use operations::options::RunOptions;
+use operations::plan::checks::drains::order_line;
 use operations::plan::names::step_name;
 use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
-use operations::plan::verdict::{self, Verdict, only_checks};
-use operations::plan::{commands, drain_problems, gone, laws, logins, snapshots, windows};
+use operations::plan::verdict::{Reason, Topic, Verdict, only_checks};
+use operations::plan::{laws, windows};
 use operations::playbook::position::{Place, place};
-use operations::wording::count;
 use operations::{one_line, printable};
-use runtime::driver;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::Cli;
 use crate::report::plan::PlanView;
+use crate::report::plan::checks::has_own_line;
 use crate::report::plan::summary::Depth;
 use crate::report::plan::verdict::verdict_line;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
@@ -52,28 +51,25 @@ pub(crate) struct Findings<'a> {
     args: &'a RunOptions,
     request: &'a RunRequest,
     planned: &'a Planned,
-    /// The messages that cannot be sent, with the reasons.
-    unsendable: Vec<(String, String)>,
     pub(crate) verdict: Verdict,
 }
 
 impl<'a> Findings<'a> {
     /// Judges a plan.
-    pub(crate) async fn new(
+    pub(crate) fn new(
         cli: &'a Cli,
         args: &'a RunOptions,
         request: &'a RunRequest,
         planned: &'a Planned,
     ) -> Findings<'a> {
-        let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
-        let verdict = Verdict::of_plan(planned, &unsendable).with_windows(&request.program, planned);
+        let verdict = Verdict::of_plan(planned).with_windows(&request.program, planned);
         let verdict = verdict.map_advice(|advice| cli.context.global.complete_advice(advice));
-        Findings { cli, args, request, planned, unsendable, verdict }
+        Findings { cli, args, request, planned, verdict }
     }
 
     /// Returns the plan for its texts.
     pub(crate) fn view(&self) -> PlanView<'_> {
-        let Findings { cli, args, request, planned, verdict, .. } = self;
+        let Findings { cli, args, request, planned, verdict } = self;
         PlanView {
             global: &cli.context.global,
             args,
@@ -87,19 +83,14 @@ impl<'a> Findings<'a> {
 
     /// Prints the findings for a user who does not see the plan.
     pub(crate) fn print(&self, command: &Entered) {
-        for warning in verdict::warnings_of_forecast(self.planned) {
-            let fix = self.cli.context.global.complete_advice(&warning.fix);
-            self.cli.console.warn(&warning.with_fix(fix).line());
-        }
-        self.print_details(command);
-        self.print_verdict(command);
+        self.print_lines(command, self.verdict.warnings.iter());
     }
 
-    /// Prints the summary of the plan in about `room` rows. The findings that block the run follow it, and are never shortened.
-    pub(crate) fn print_summary(&self, command: &Entered, room: usize) {
+    /// Prints the summary of the plan, and then what blocks it.
+    pub(crate) fn print_summary(&self, command: &Entered) {
         let console = self.cli.console;
         let is_blocked = self.verdict.is_blocked();
-        console.result(&self.view().screen(&self.notes(Depth::Summary), if is_blocked { 0 } else { room }));
+        console.result(&self.view().text(Depth::Summary, &self.notes(Depth::Summary)));
         // A run begins with its own empty row.
         if is_blocked || !command.yes {
             console.result("");
@@ -114,7 +105,7 @@ impl<'a> Findings<'a> {
         let Findings { request, planned, .. } = self;
         let mut all = windows::notes(planned, request.environment.is_real());
         all.extend(notes(request, planned, depth));
-        all.extend(planned.drains.order.as_ref().map(drain_problems::order_line));
+        all.extend(planned.drains.order.as_ref().map(order_line));
         all.extend(laws::notes(&planned.plan, &request.sources));
         all
     }
@@ -123,15 +114,14 @@ impl<'a> Findings<'a> {
     pub(crate) fn print_with_plan(&self, command: &Entered, depth: Depth) {
         let console = self.cli.console;
         if console.style == Style::Human {
-            console.result(&self.view().text(depth, &self.notes(depth), usize::MAX));
+            console.result(&self.view().text(depth, &self.notes(depth)));
             return self.print_obstacles(command);
         }
 
         // Scripts get the other notes on stderr, each with its own first word.
         let notes = laws::notes(&self.planned.plan, &self.request.sources);
-        console.result(&self.view().text(depth, &notes, usize::MAX));
-        self.print_details(command);
-        self.print_verdict(command);
+        console.result(&self.view().text(depth, &notes));
+        self.print_lines(command, self.verdict.warnings.iter().filter(|warning| has_own_line(warning)));
     }
 
     /// Prints what blocks the run, and the commands that help.
@@ -178,18 +168,17 @@ impl<'a> Findings<'a> {
         ));
     }
 
-    fn print_details(&self, command: &Entered) {
-        let Findings { cli, request, planned, unsendable, verdict, .. } = self;
+    /// Prints the notes, some warnings, the blockers and the verdict to stderr, each with its fixed first word.
+    fn print_lines<'w>(&self, command: &Entered, warnings: impl Iterator<Item = &'w Reason>) {
+        let Findings { cli, request, planned, .. } = self;
         let console = cli.console;
-        for note in notes(request, planned, Depth::Details) {
-            console.note(&note);
+        let of_windows = windows::notes(planned, request.environment.is_real());
+        for note in notes(request, planned, Depth::Details).iter().chain(&of_windows) {
+            console.note(&one_line(note));
         }
-        print_risks(console, planned, unsendable);
+        print_warnings(console, warnings);
         self.print_obstacles(command);
-        if !verdict.is_blocked() {
-            print_failures(console, planned, "fails now", &planned.fails_now);
-            print_windows(console, request, planned, verdict);
-        }
+        self.print_verdict(command);
     }
 
     fn print_verdict(&self, command: &Entered) {
@@ -244,7 +233,7 @@ fn print_blockers(console: Console, planned: &Planned) {
             let sentence = sentence(planned, *id, &failure.message);
             console.alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence}")));
         }
-        details(console, failure, last);
+        details(console, &failure.output, &failure.hint, last);
         last = &failure.hint;
     }
 }
@@ -298,71 +287,27 @@ fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
     all
 }
 
-/// Prints the steps whose check failed although they will run, the lost nodes, the other warnings about the cluster and the plan,
-/// and the messages that cannot be sent. `unsendable` has these with their reasons.
-fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
-    print_failures(console, planned, "risk", &planned.risks);
-    if let Some(warning) = gone::warning(planned) {
-        console.warn(&warning);
-    }
-    for lost in &planned.lost {
-        console.warn(&format!("{}: {}", lost.node, verdict::lost_node(lost)));
-    }
-
-    let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
-    let of_inventory = &planned.session.inventory.warnings;
-    for warning in of_inventory.iter().chain(&unasked).chain(&planned.rehearsed.warnings) {
-        console.warn(warning);
-    }
-    for warning in logins::warning(&planned.plan).into_iter().chain(snapshots::warning(planned)) {
-        console.warn(&warning);
-    }
-    for warning in commands::warnings(planned) {
-        console.warn(&warning);
-    }
-
-    for (message, why) in unsendable {
-        let message = one_line(message);
-        let why = one_line(why);
-        console.say(&wrapped(console, format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}")));
-    }
-}
-
-/// Prints failures that do not block the run, each after the text `mark`.
-fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(StepId, Failure)]) {
-    // Many nodes often have the same problem, so print it only once.
-    let mut alike: IndexMap<(&str, &str), Vec<&(StepId, Failure)>> = IndexMap::new();
-    for failed @ (id, failure) in failures {
-        let step = planned.plan.step(*id).text.as_str();
-        alike.entry((step, failure.message.as_str())).or_default().push(failed);
-    }
-
+/// Prints each warning after the first word that scripts know for its topic.
+fn print_warnings<'w>(console: Console, warnings: impl Iterator<Item = &'w Reason>) {
     let mut last = "";
-    for nodes in alike.values() {
-        let (id, failure) = nodes[0];
-        let more = match nodes.len() - 1 {
-            0 => String::new(),
-            more => format!(" (and on {})", count(more, "more node")),
-        };
-        let sentence = sentence(planned, *id, &failure.message);
-        console.say(&wrapped(console, format!("{YELLOW}{mark}{RESET}: {sentence}{more}")));
-        if !console.quiet {
-            details(console, failure, last);
+    for warning in warnings {
+        let sentence = format!("{}: {}", one_line(&warning.about), printable(&warning.text));
+        match warning.topic {
+            Topic::Overrun => {
+                console.alarm(&wrapped(console, format!("{RED}does not fit{RESET}: {sentence}")))
+            }
+            Topic::FailsNow | Topic::Risk => {
+                let word = if warning.topic == Topic::Risk { "risk" } else { "fails now" };
+                console.say(&wrapped(console, format!("{YELLOW}{word}{RESET}: {sentence}")));
+                if !console.quiet {
+                    details(console, &warning.output, &warning.fix, last);
+                }
+                last = &warning.fix;
+            }
+            // Its diagnostic follows, with the line of the playbook.
+            Topic::Law => {}
+            _ => console.warn(&warning.line()),
         }
-        last = &failure.hint;
-    }
-}
-
-/// Prints the state of each maintenance window, and whether the changes fit.
-fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verdict: &Verdict) {
-    for note in windows::notes(planned, request.environment.is_real()) {
-        console.note(&one_line(&note));
-    }
-    if let Some(windows::Overrun { window, text, .. }) = &verdict.overrun {
-        console.alarm(&wrapped(
-            console,
-            format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)),
-        ));
     }
 }
 
@@ -371,12 +316,12 @@ fn sentence(planned: &Planned, id: StepId, what: &str) -> String {
 }
 
 /// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.
-fn details(console: Console, failure: &Failure, last: &str) {
-    for line in failure.output.lines() {
+fn details(console: Console, output: &str, hint: &str, last: &str) {
+    for line in output.lines() {
         console.alarm(&wrapped(console, format!("  {}", printable(line))));
     }
-    if !failure.hint.is_empty() && failure.hint != last {
-        console.alarm(&wrapped(console, format!("{CYAN}hint{RESET}: {}", printable(&failure.hint))));
+    if !hint.is_empty() && hint != last {
+        console.alarm(&wrapped(console, format!("{CYAN}hint{RESET}: {}", printable(hint))));
     }
 }
 

@@ -35,6 +35,9 @@ pub struct FindingKind {
     never: &'static str,
 }
 
+/// The place of a warning that each node of a larger cluster has.
+pub const ALL_MACHINES: &str = "all machines";
+
 /// Stands in for a kind until a finding gets the name of its check.
 pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: Place::Cluster, never: "" };
 
@@ -198,7 +201,7 @@ pub fn blocks_drains(finding: &Finding) -> bool {
 /// Returns whether a finding of the check of the budgets is about this one, which is named `NAMESPACE/NAME`.
 pub fn is_about_budget(finding: &Finding, budget: &str) -> bool {
     let place = if SHARED_BUDGET.is(finding) { budget.split('/').next().unwrap_or_default() } else { budget };
-    (blocks_drains(finding) || NO_OTHER_NODE.is(finding)) && finding.places.iter().any(|own| own == place)
+    blocks_drains(finding) && finding.places.iter().any(|own| own == place)
 }
 
 /// Returns the place in `node-test@w1:dns`, which accepts a regression on one node.

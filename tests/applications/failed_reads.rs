@@ -191,7 +191,7 @@ async fn plan_upgrade(
         needs_sudo: false,
     };
     let planned = planning::plan(&ports, request).await.ok();
-    let end = planned.map(|planned| (planned.hash().to_string(), Verdict::of_plan(&planned, &[])));
+    let end = planned.map(|planned| (planned.hash().to_string(), Verdict::of_plan(&planned)));
     (end, lock(&reads).clone())
 }
 

@@ -205,6 +205,6 @@ async fn a_plan_says_what_each_gate_finds() {
     ];
     assert_eq!(forecast.warnings.len(), expected.len(), "{:?}", forecast.warnings);
     for (warning, expected) in forecast.warnings.iter().zip(expected) {
-        assert!(warning.contains(expected), "{warning}");
+        assert!(warning.text.contains(expected), "{warning:?}");
     }
 }

@@ -25,7 +25,7 @@ async fn reboot_warns(servers: usize, node: &str) -> bool {
     let program = shipped("node-reboot", "");
     let given = [("always", "true"), ("which", node)];
     let plan = planned(&cluster, &cluster.ports(), &program, &given, &[], std::path::Path::new("/job")).await;
-    format!("{:?}", Verdict::of_plan(&plan, &[]).warnings).contains("L2 announcements stop")
+    format!("{:?}", Verdict::of_plan(&plan).warnings).contains("L2 announcements stop")
 }
 
 #[tokio::test(start_paused = true)]

@@ -112,6 +112,9 @@ async fn a_plan_warns_of_an_annotation_without_an_effect() {
         };
         let warnings = Trial::prepared(&shape(2, &[SINGLE]), SURGE, annotate).await.forecast().await.warnings;
         assert_eq!(warnings.len(), usize::from(warning.is_some()), "{key}: {warnings:?}");
-        assert!(warning.is_none_or(|text| warnings[0].contains(text) && warnings[0].contains("shop/web")));
+        assert!(
+            warning
+                .is_none_or(|text| warnings[0].text.contains(text) && warnings[0].text.contains("shop/web"))
+        );
     }
 }

@@ -25,8 +25,6 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
         "stdlib/src/drain_forecast/timeline/mod.rs",
         &["kubeadm upgrade", "wait healthy", "wait pods", "wait workloads"],
     ),
-    // It does not repeat the warnings of a check that the plan has.
-    ("stdlib/src/drain_forecast/warnings.rs", &["check addons", "check webhooks"]),
     // A change that one of these verbs asks for is no loss of the node.
     (
         "stdlib/src/node_test/turn.rs",
@@ -43,14 +41,12 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ),
     // The dry run of a package depends on the earlier steps that change packages.
     ("stdlib/src/packages/of_plan.rs", &["ensure packages", "install runtime", "os upgrade"]),
-    // A plan gets the checks that its verbs need, unless it has them.
+    // A plan gets the checks that its verbs need.
     (
         "stdlib/src/preflight/of_plan/mod.rs",
         &[
             "apply manifest",
-            "check machines",
             "check runtime",
-            "check webhooks",
             "helm upgrade",
             "install runtime",
             "os upgrade",

@@ -335,7 +335,7 @@ clusters = ["stage-1"]
     let ran =
         kup.run("fleet plan").exits(4).says("not ready: stage-2: check disruption budgets: budget shop/db");
     let ran = ran.says("next: kup plan std/kubeadm-minor --set target=v1.34.2 --sim budget.toml\n");
-    let ran = ran.says("warning: dev-1, stage-1: check etcd ").prints("  v1.33.4 -> v1.34.2  ");
+    let ran = ran.says("warning: dev-1, stage-1, stage-2: check etcd ").prints("  v1.33.4 -> v1.34.2  ");
     let lines: Vec<Vec<&str>> = ran.stdout.lines().map(|line| line.split("  ").collect()).collect();
     let verdicts: Vec<&str> = lines.iter().map(|columns| columns.last().unwrap().trim()).collect();
     assert_eq!(

@@ -6,8 +6,9 @@ use engine::problem::{Advice, Remedy, Values};
 use indexmap::IndexSet;
 
 use crate::options::RunOptions;
+use crate::plan::checks::drains;
+use crate::plan::laws;
 use crate::plan::planning::Planned;
-use crate::plan::{drain_problems, laws};
 
 /// How many findings the purpose of a command names.
 const MOST_NAMED: usize = 2;
@@ -49,7 +50,7 @@ pub fn way_out(planned: &Planned, args: &RunOptions) -> Option<WayOut> {
     }
 
     // To accept a finding does not end its pause.
-    if !drain_problems::certain_pauses(&planned.drains).iter().all(settles) {
+    if !drains::certain_pauses(&planned.drains).iter().all(settles) {
         return None;
     }
     Some(WayOut { set, accept: accept.into_iter().collect() })

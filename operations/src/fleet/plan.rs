@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
-use runtime::driver;
 use runtime::real::ConnectError;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
@@ -20,7 +19,7 @@ use crate::options::RunOptions;
 use crate::plan::forecast::forecast;
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::request::RunRequest;
-use crate::plan::verdict::Verdict;
+use crate::plan::verdict::{Reason, Verdict};
 use crate::plan::{accept, params};
 use crate::prepare::rehearse;
 use crate::rehearsal::of_refusal;
@@ -46,6 +45,9 @@ pub struct PlanLine {
     pub verdict: String,
     /// Why the run cannot start, or what a person should look at before.
     pub reasons: Vec<String>,
+    /// The warnings of a cluster that is not ready. Those of other clusters are in `reasons`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The version of its run, if the fleet has a `target`.
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<Version>,
@@ -155,20 +157,23 @@ impl Planner<'_> {
                 planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
             rehearse(shared, &environment, &mut planned);
             forecast(&cx, &args, &mut planned).await;
-            let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
-            let verdict = Verdict::of_plan(&planned, &unsendable);
-            let verdict = verdict.with_windows(&shared.program, &planned);
+            let verdict = Verdict::of_plan(&planned).with_windows(&shared.program, &planned);
             let takes = planned.times.as_ref().map(|times| times.whole);
             let nodes = planned.session.inventory.nodes.values();
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();
             let versions: BTreeSet<&Version> = versions.collect();
-            let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
+            let (reasons, warnings) = if verdict.is_blocked() {
+                (lines(&verdict.blockers), lines(&verdict.warnings))
+            } else {
+                (lines(&verdict.warnings), Vec::new())
+            };
             Ok(PlanLine {
                 versions: versions.into_iter().map(Version::to_string).collect(),
                 steps: planned.plan.changes(),
                 ms: takes.map(|takes| takes.time),
                 verdict: verdict.word().to_string(),
-                reasons: reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect(),
+                reasons,
+                warnings,
                 time: takes.map_or(String::new(), |takes| takes.text()),
                 version_after: planned.plan.params.get("target").map(Value::to_string),
                 ..PlanLine::default()
@@ -176,6 +181,10 @@ impl Planner<'_> {
         };
         if environment.is_real() { self.runtime.block_on(row) } else { sim::runtime().block_on(row) }
     }
+}
+
+fn lines(reasons: &[Reason]) -> Vec<String> {
+    reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect()
 }
 
 /// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.

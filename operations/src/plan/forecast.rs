@@ -12,9 +12,9 @@ use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForeca
 use crate::Context;
 use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
-use crate::plan::drain_problems::advise_on_budgets;
+use crate::plan::checks::drains::advise_on_budgets;
+use crate::plan::checks::losses::join_refusals;
 use crate::plan::estimate::{Durations, Estimate};
-use crate::plan::losses::join_refusals;
 use crate::plan::planning::Planned;
 use crate::plan::timetable::Timetable;
 

@@ -3,10 +3,8 @@
 use dsl::program::{Param, Program};
 use dsl::source::Sources;
 use dsl::value::Value;
-use engine::plan::Plan;
-use runtime::address::{Address, contains_login, has_mask, mask_logins};
+use runtime::address::{Address, contains_login, has_mask};
 
-use super::commands::COMMANDS;
 use super::params::Given;
 use crate::library::shipped;
 use crate::{Error, Exit, Result};
@@ -14,9 +12,7 @@ use crate::{Error, Exit, Result};
 const ON_NODES: &str = "remove it, and store it on each node: in /etc/apt/auth.conf.d for apt, as `username` and `password` in \
                         /etc/dnf/dnf.conf for dnf, or in .curlrc of root and of your ssh user for plain files";
 
-const SECRET: &str = "use the type `secret` for it, which a command reads with `stdin=`";
-
-/// Fails if a value is a copy of masked output, or if a parameter that kup itself declares has a login. Those of the user's playbooks only get a [`warning`], because
+/// Fails if a value is a copy of masked output, or if a parameter that kup itself declares has a login. Those of the user's playbooks only get a warning, because
 /// released versions accept them, and kup does not know another place for their login.
 pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Result<()> {
     for param in &program.params {
@@ -42,45 +38,14 @@ pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Res
     Err(Error::new(Exit::Blocked, message).hint(hint))
 }
 
-/// Returns a warning if a plan has a login, a password or a token.
-pub fn warning(plan: &Plan) -> Option<String> {
-    let is_open = |value: &Value| any_text(value, has_credential);
-    let mut places = Vec::new();
-    for (name, value) in &plan.params {
-        if is_open(value) {
-            let what = if any_text(value, has_login) { "a login" } else { "a password or a token" };
-            places.push(format!("`{name}` has {what}, which a run stores as plain text; {}", safe_way(name)));
-        }
-    }
-    if places.is_empty() && plan.values().any(is_open) {
-        places
-            .push(format!("the playbook has a login or a token, which a run stores as plain text; {SECRET}"));
-    }
-    (!places.is_empty()).then(|| places.join(". "))
-}
-
-fn safe_way(param: &str) -> &'static str {
-    match param {
-        "url" => "name an address that needs none",
-        _ if COMMANDS.contains(&param) => {
-            "put it into the environment of kup, and write `$TOKEN` in its place"
-        }
-        _ => SECRET,
-    }
-}
-
-fn has_credential(text: &str) -> bool {
-    has_login(text) || mask_logins(text) != text
-}
-
-fn has_login(text: &str) -> bool {
+pub(super) fn has_login(text: &str) -> bool {
     // If the text is only an address, its password can also have quotes.
     let is_address =
         || text.starts_with("http") && text.contains("://") && !text.contains(char::is_whitespace);
     text.contains('@') && (contains_login(text) || (is_address() && Address(text).has_login()))
 }
 
-fn any_text(value: &Value, is_meant: fn(&str) -> bool) -> bool {
+pub(super) fn any_text(value: &Value, is_meant: fn(&str) -> bool) -> bool {
     match value {
         Value::Text(text) => is_meant(text),
         Value::List(items) => items.iter().any(|item| any_text(item, is_meant)),

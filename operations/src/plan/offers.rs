@@ -5,10 +5,11 @@ use engine::problem::{Advice, Failure, Remedy};
 use stdlib::drain_forecast::{Decision, LossKind, is_refusal};
 
 use crate::options::RunOptions;
+use crate::plan::checks::losses;
+use crate::plan::laws;
 use crate::plan::params::Given;
 use crate::plan::planning::Planned;
 use crate::plan::reasons::Entry;
-use crate::plan::{laws, losses};
 use crate::wording::count;
 
 /// A value for a parameter about which the user has not decided.

@@ -30,9 +30,10 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
+use crate::plan::checks::needs;
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::timetable::Timetable;
-use crate::plan::{accept, applications, needs};
+use crate::plan::{accept, applications};
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
 
@@ -70,6 +71,8 @@ pub struct Planned {
     pub violations: Vec<Violation>,
     /// The nodes that do not answer, although the plan can run without them.
     pub lost: Vec<UnreachableNode>,
+    /// The steps that cannot send their message, each with the reason.
+    pub(super) unsendable: Vec<(String, String)>,
     /// The forecast for its drains; empty until a command asks for it.
     pub drains: PlanForecast,
     /// The durations of its steps, according to the forecast.
@@ -250,8 +253,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
     leave_out_budget_check(&mut plan, &mut probes);
     let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
-    needs::check(&mut plan, &session, &mut blockers, &mut risks).await;
+    needs::check(&mut plan, &session, &mut blockers, &fails_now, &mut risks).await;
     let violations = law::violations(&plan, &session.inventory);
+    let unsendable = driver::unsendable(&plan, &session.secrets).await;
 
     Ok(Planned {
         plan: Arc::new(plan),
@@ -260,6 +264,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         risks,
         violations,
         lost,
+        unsendable,
         drains: PlanForecast::default(),
         durations: Durations::default(),
         times: None,
@@ -327,7 +332,7 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
     // Ignore steps that will not run, and checks that run only after a change.
     let counts = |step: &Step| step.preflight || (step.work.is_wanted() && step.effect != Effect::Reads);
     let asked = plan.ids().filter(|id| counts(plan.step(*id)));
-    let failed = asked.filter_map(|id| Some((id, probes.get(&id)?.as_ref().err()?.clone())));
+    let failed = asked.filter_map(|id| Some((id, without_warning_lines(probes.get(&id)?.as_ref().err()?))));
     let (fails_now, failed): (Failed, Failed) = failed.partition(|(id, _)| plan.fails_now.contains(id));
 
     // A check that can be skipped does not block the run. If a check failed because a mirror or an API is
@@ -340,6 +345,12 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
         counts && !step.maybe && !failure.is_busy()
     });
     (blockers, fails_now, risks)
+}
+
+/// Removes the warnings of a failed check from its output, because the verdict lists them with all others.
+fn without_warning_lines(failure: &Failure) -> Failure {
+    let lines: Vec<&str> = failure.output.lines().skip(failure.warnings.len()).collect();
+    Failure { output: lines.join("\n"), ..failure.clone() }
 }
 
 /// Returns whether a command of the user runs before a step. Such a command could fix the problem. An attached command has

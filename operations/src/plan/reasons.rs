@@ -1,8 +1,6 @@
 //! The reasons for a verdict, as data: each has a topic that ranks it, and repeats of one kind are one reason with entries.
 
-use std::collections::HashSet;
-
-use engine::problem::Advice;
+use engine::problem::{Advice, Finding};
 use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +33,12 @@ pub enum Topic {
     Drains,
     /// A check has passed with a warning.
     Check,
+    /// A step runs although its probe has failed. In JSON, this and the next topic are `other`.
+    #[serde(rename(serialize = "other"))]
+    Risk,
+    /// The plan breaks a law.
+    #[serde(rename(serialize = "other"))]
+    Law,
     /// Anything else.
     #[default]
     Other,
@@ -55,6 +59,9 @@ pub struct Reason {
     /// The output of the check that has found it.
     #[serde(skip)]
     pub output: String,
+    /// The findings that it reports. A warning that only repeats those of another source is dropped.
+    #[serde(skip)]
+    pub findings: Vec<Finding>,
     /// The applications that share it. Those that stand out come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<Entry>,
@@ -75,6 +82,12 @@ impl Reason {
     /// Creates a reason without advice.
     pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> Reason {
         Reason { topic, about: about.into(), text: text.into(), ..Reason::default() }
+    }
+
+    /// Creates the reason that reports a finding.
+    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> Reason {
+        let reason = Reason::new(topic, about, finding.message()).with_fix(&finding.hint);
+        Reason { findings: vec![finding.clone()], ..reason }
     }
 
     /// Adds what to do.
@@ -121,7 +134,7 @@ impl Entry {
 }
 
 /// Sorts reasons by their rank, and joins those that differ only in what they are about.
-pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
+pub(super) fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
     let mut alike: IndexMap<(String, String), (Reason, IndexSet<String>)> =
         IndexMap::with_capacity(reasons.len());
     for reason in reasons {
@@ -136,53 +149,4 @@ pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
     }
     all.sort_by_key(|reason| reason.topic);
     all
-}
-
-/// Splits ranked reasons into those for a short text, and the others. Each kind gets a place, and repeats only get the places that
-/// are left. Each check is a kind of its own.
-pub fn most_urgent(reasons: &[Reason], places: usize) -> (Vec<&Reason>, Vec<&Reason>) {
-    // Mark the first reason of each kind. For `Check` and `Other`, the subject is part of the kind.
-    let mut kinds = HashSet::new();
-    let mut is_first = Vec::new();
-    for reason in reasons {
-        let check = if reason.topic >= Topic::Check { reason.about.as_str() } else { "" };
-        is_first.push(kinds.insert((reason.topic, check)));
-    }
-
-    let mut places_for_repeats = places.saturating_sub(kinds.len());
-    let mut shown = Vec::new();
-    let mut others = Vec::new();
-    for (place, (reason, is_first)) in reasons.iter().zip(is_first).enumerate() {
-        // Each certain pause needs its own fix before the run.
-        let is_urgent = reason.topic == Topic::Pause && place < places;
-        if is_first {
-            shown.push(reason);
-        } else if places_for_repeats > 0 || is_urgent {
-            places_for_repeats = places_for_repeats.saturating_sub(1);
-            shown.push(reason);
-        } else {
-            others.push(reason);
-        }
-    }
-    (shown, others)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn repeats_of_one_kind_push_no_other_kind_away() {
-        let mut all: Vec<Reason> =
-            (1..=9).map(|n| Reason::new(Topic::Check, "check a", format!("a{n}"))).collect();
-        all.push(Reason::new(Topic::Check, "check b", "b"));
-        all.push(Reason::new(Topic::Pause, "shop/db", "pause"));
-        all.push(Reason::new(Topic::Pause, "shop/web", "pause"));
-
-        let all = ranked(all);
-        let (shown, others) = most_urgent(&all, 4);
-        let lines: Vec<String> = shown.into_iter().map(Reason::line).collect();
-        assert_eq!(lines, ["shop/db, shop/web: pause", "check a: a1", "check a: a2", "check b: b"]);
-        assert_eq!(others.len(), 7);
-    }
 }

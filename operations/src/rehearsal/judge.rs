@@ -22,14 +22,13 @@ use super::pass::{Pass, Stop, Way};
 use super::step_commands::CommandsByStep;
 use super::witness::is_own;
 use super::{Reason, obstacle, shortened};
-use crate::plan::outages;
 use crate::plan::planning::{Planned, Rehearsed};
 
 /// kup does not rehearse more steps in one run, and starts no more runs, so that a plan stays fast.
 const MAX_STEPS: usize = 2000;
 const MAX_PASSES: usize = 100;
 
-/// How many unknown commands, assumptions and leftovers a plan names.
+/// How many unknown commands and assumptions a plan names.
 const SHOWN: usize = 6;
 
 /// Rehearses a plan that nothing else refuses, and adds the laws that it breaks. `given` is the shape of a simulated cluster.
@@ -41,7 +40,6 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
 
     let start = Instant::now();
     let has_cluster = !session.inventory.cluster.is_empty();
-    planned.rehearsed.warnings = shortened(outages::warnings(plan, &session.playbook_dir), SHOWN);
     // The laws are about clusters.
     if !has_cluster {
         return;
@@ -52,10 +50,9 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
 
     match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
-        Ok((violations, mut rehearsed)) => {
+        Ok((violations, rehearsed)) => {
             planned.is_rehearsed = true;
             planned.violations.extend(violations);
-            rehearsed.warnings.splice(..0, std::mem::take(&mut planned.rehearsed.warnings));
             planned.rehearsed = rehearsed;
         }
         Err(why) => {
@@ -329,7 +326,7 @@ impl Judge<'_> {
         if self.violations.is_empty() {
             let leftovers =
                 self.leftovers.into_iter().map(|text| format!("at the end of the rehearsal: {text}"));
-            rehearsed.warnings = shortened(leftovers, SHOWN);
+            rehearsed.warnings = leftovers.collect();
             rehearsed.unjudged = self.unjudged.into_values().collect();
         }
         (self.violations, rehearsed)

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use operations::fleet::{self, Caller, Fleet, Progress, command};
 use operations::options::GlobalOptions;
-use operations::plan::snapshots;
+use operations::plan::checks::snapshots;
 use operations::wording::count;
 use operations::{Error, Exit, Result};
 
@@ -131,7 +131,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         check_options(cli)?;
         // The runs have the same warning, but only in their logs.
         if let Some(warning) = fleet.snapshots().and_then(|folder| snapshots::in_work_tree(&folder)) {
-            cli.console.warn(&warning);
+            cli.console.warn(&warning.line());
         }
 
         fleet::run(&cli.context, &mut fleet, again, Caller::Schedule, &|event| {

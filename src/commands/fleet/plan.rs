@@ -34,6 +34,9 @@ fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[PlanLine]) {
         for why in &row.reasons {
             reasons.entry((row.is_blocked(), why)).or_default().push(row.cluster.clone());
         }
+        for warning in &row.warnings {
+            reasons.entry((false, warning)).or_default().push(row.cluster.clone());
+        }
     }
 
     // The reasons that stop clusters come last, next to the command.

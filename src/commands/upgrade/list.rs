@@ -198,7 +198,7 @@ impl Row {
         self.decisions.retain(|open| open.is_needed);
         self.takes = planned.times.as_ref().map(|times| times.whole.text());
 
-        let verdict = Verdict::of_plan(&planned, &[]).with_windows(&request.program, &planned);
+        let verdict = Verdict::of_plan(&planned).with_windows(&request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
         self.reasons = reasons.iter().map(Reason::line).collect();
         self.verdict = verdict.word();

@@ -6,11 +6,12 @@ use dsl::window::Window;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 use operations::options::RunOptions;
+use operations::plan::checks::drains::order_line;
+use operations::plan::laws;
 use operations::plan::planning::Planned;
-use operations::plan::reasons::{Reason, Topic, most_urgent};
+use operations::plan::reasons::{Reason, Topic};
 use operations::plan::way_back::RUN;
 use operations::plan::windows::seconds;
-use operations::plan::{drain_problems, laws};
 use operations::wording::count;
 use stdlib::drain_forecast::Impact;
 
@@ -18,10 +19,7 @@ use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
 use super::{PlanView, accepted, commands, node_kinds, safeguards};
 
-/// How many warnings of checks the request has before its appendix. Pauses and losses of data are never in the appendix.
-const WARNINGS_SHOWN: usize = 8;
-
-/// The same for applications. Those that stop are never in the appendix.
+/// How many applications the request has before its appendix. Those that stop are never in the appendix.
 const APPLICATIONS_SHOWN: usize = 15;
 
 /// Stands in the place of something that only the user knows.
@@ -107,14 +105,13 @@ impl PlanView<'_> {
         Some(format!("Kubernetes {} gets no security fixes after {day}.", now.minor()))
     }
 
-    /// Adds the blockers, the warnings and the accepted findings. Long lists continue in the appendix.
+    /// Adds the blockers, the warnings and the accepted findings. Long lists of applications continue in the appendix.
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
         let plan = &self.planned.plan;
         let warnings = &self.verdict.warnings;
         // The warnings are sorted by their topic, the most urgent one first.
         let (urgent, others) = warnings.split_at(warnings.partition_point(|why| why.topic < Topic::Check));
 
-        // The board must see each of these.
         let mut points = Vec::new();
         for blocker in &self.verdict.blockers {
             points.push(format!("**forbids the run** {}", open_point(blocker, appendix)));
@@ -131,16 +128,7 @@ impl PlanView<'_> {
         for note in laws::notes(plan, &self.request.sources) {
             points.push(prose(&note));
         }
-
-        // The other warnings continue in the appendix.
-        let (shown, more) = most_urgent(others, WARNINGS_SHOWN);
-        points.extend(shown.iter().map(|why| prose(&why.line())));
-        if !more.is_empty() {
-            points.push(format!("and {} more in the appendix", more.len()));
-            let more: Vec<String> = more.iter().map(|why| prose(&why.line())).collect();
-            appendix.heading("More open points");
-            appendix.list(&more);
-        }
+        points.extend(others.iter().map(|why| prose(&why.line())));
 
         page.heading("Open points");
         if points.is_empty() {
@@ -204,7 +192,7 @@ impl PlanView<'_> {
         }
         notes.extend(impact::chosen_losses(self.planned));
         notes.extend(interruptions(self.planned));
-        notes.extend(drains.order.as_ref().map(drain_problems::order_line));
+        notes.extend(drains.order.as_ref().map(order_line));
         if notes.is_empty() {
             page.paragraph("kup knows of no interruption.");
         } else {

@@ -2,7 +2,7 @@
 
 use indexmap::IndexSet;
 use operations::one_line;
-use operations::plan::reasons::{Entry, Reason, Topic, most_urgent};
+use operations::plan::reasons::{Entry, Reason, Topic};
 use operations::wording::{count, first_of};
 
 use super::PlanView;
@@ -14,10 +14,18 @@ use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 /// How many applications a warning of the summary names.
 const FEW_ENTRIES: usize = 3;
 
+/// Returns whether a pipe gets a warning on stderr, where its line has a fixed first word, and not in the plan.
+pub(crate) fn has_own_line(warning: &Reason) -> bool {
+    matches!(warning.topic, Topic::FailsNow | Topic::Overrun | Topic::Risk | Topic::Law | Topic::Other)
+}
+
 impl PlanView<'_> {
-    /// Returns the verdict with at most so many warnings and notes, the most urgent one first.
-    pub(super) fn checks(&self, depth: Depth, notes: &[String], points: usize) -> Section {
-        let warnings = self.shown_warnings(depth);
+    /// Returns the verdict with all warnings and notes, the most urgent one first.
+    pub(super) fn checks(&self, depth: Depth, notes: &[String]) -> Section {
+        let mut warnings: Vec<&Reason> = self.verdict.warnings.iter().collect();
+        if self.is_plain {
+            warnings.retain(|warning| !has_own_line(warning));
+        }
         let mut section =
             Section::new("Checks", "verdict", self.counted_verdict(warnings.len(), notes.len()));
 
@@ -32,42 +40,20 @@ impl PlanView<'_> {
             }
         }
 
-        // One warning of each kind comes before the second of any.
-        let (first, repeats) = most_urgent(&warnings, if depth >= Depth::Details { usize::MAX } else { 0 });
-        let shown: Vec<&Reason> = first.into_iter().chain(repeats).take(points).collect();
-        for (at, warning) in shown.iter().enumerate() {
+        for (at, warning) in warnings.iter().enumerate() {
             section.lines.extend(self.warning_lines(warning, depth));
             // Neighbours with the same advice share it.
-            if !warning.fix.is_empty() && shown.get(at + 1).is_none_or(|next| next.fix != warning.fix) {
+            if !warning.fix.is_empty() && warnings.get(at + 1).is_none_or(|next| next.fix != warning.fix) {
                 section.lines.push(Line::Text(
                     "  ".to_string(),
                     format!("{CYAN}to do{RESET}: {}", one_line(&warning.fix)),
                 ));
             }
         }
-        for note in notes.iter().take(points - shown.len()) {
+        for note in notes {
             section.lines.push(Line::Text(self.mark(DIM, "-"), one_line(note)));
         }
-
-        let others = (warnings.len() + notes.len()).saturating_sub(points);
-        if others > 0 {
-            section.lines.push(Line::below(&format!("and {others} more")));
-        }
         section
-    }
-
-    fn shown_warnings(&self, depth: Depth) -> Vec<Reason> {
-        let is_single = self.planned.session.inventory.nodes.len() == 1;
-        let mut warnings = self.verdict.warnings.clone();
-        warnings.retain(|warning| match warning.topic {
-            // In a pipe, these have their own lines on stderr.
-            Topic::FailsNow | Topic::Overrun | Topic::Other => !self.is_plain,
-            // The impact has the lost emptyDirs. It also has the outages, and on a single node no advice prevents them.
-            Topic::DataLoss => depth >= Depth::Details,
-            Topic::Outage => depth >= Depth::Details || !is_single,
-            _ => true,
-        });
-        warnings
     }
 
     /// Returns the counts, and before them the verdict if it is bad news. A pipe always gets the verdict, and only this.

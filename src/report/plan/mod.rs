@@ -1,7 +1,7 @@
-//! A plan for people: as a summary for one screen, with its details, as a change request, and with each of its steps.
+//! A plan for people: as a summary, with its details, as a change request, and with each of its steps.
 
 mod change_request;
-mod checks;
+pub(crate) mod checks;
 pub(crate) mod commands;
 pub(crate) mod diffs;
 pub(crate) mod impact;
@@ -21,12 +21,13 @@ use engine::problem::Accepted;
 use indexmap::IndexSet;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};
+use operations::plan::checks::drains::slow_lines;
+use operations::plan::laws;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::verdict::Verdict;
 use operations::plan::way_back::Afterwards;
-use operations::plan::{drain_problems, laws};
 use operations::printable;
 use operations::wording::{count, first_of};
 
@@ -68,7 +69,7 @@ impl PlanView<'_> {
         let Planned { plan, session, drains, .. } = self.planned;
         let steps = with_later_values(&plan::show_steps(plan, &session.inventory, &|_| Vec::new()));
         let mut text = format!("{steps}\n{}", plan::legend(plan));
-        let slow = drain_problems::slow_lines(drains);
+        let slow = slow_lines(drains);
         if !slow.is_empty() {
             text.push_str(&format!("\nslow drains:\n  {}", slow.join("\n  ")));
         }

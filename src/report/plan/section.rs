@@ -83,8 +83,3 @@ impl Section {
         rows.join("\n")
     }
 }
-
-/// Returns how many rows a text needs on a terminal, which breaks a long command itself.
-pub(super) fn height(layout: Layout, text: &str) -> usize {
-    text.lines().map(|line| width_of(line).div_ceil(layout.width()).max(1)).sum()
-}

@@ -1,25 +1,22 @@
 //! The one layout of a plan: its stages, its checks, its impact, its duration and its way back. The details have all of it. The
-//! summary leaves out lesser points, so that its rows do not grow with the cluster. Neither cuts a sentence.
+//! summary has every warning and note too, but shortens the lists of nodes and applications.
 
 use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 use operations::one_line;
-use operations::plan::drain_problems;
+use operations::plan::checks::drains::order_line;
 use operations::plan::way_back::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::wording::count;
 
 use super::impact::{self, Headline};
-use super::section::{LABEL_WIDTH, Line, Section, height};
+use super::section::{LABEL_WIDTH, Line, Section};
 use super::stages::role_of;
 use super::{PlanView, commands, node_kinds};
 use crate::layout::{Layout, width_of};
 use crate::style::{BOLD, RESET, YELLOW};
-
-/// How many warnings and notes a screen has at most.
-const MOST_POINTS: usize = 8;
 
 /// How many names a sentence of the summary has at most.
 const MOST_NAMES: usize = 8;
@@ -27,8 +24,6 @@ const MOST_NAMES: usize = 8;
 /// How much of a plan is shown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Depth {
-    /// The summary, without the remarks that are neither a warning nor harm.
-    Tight,
     /// The summary.
     Summary,
     /// The details, with the steps of each kind of node.
@@ -38,24 +33,11 @@ pub(crate) enum Depth {
 }
 
 impl PlanView<'_> {
-    /// Returns the summary. It has at most `room` rows, unless its worst warning alone needs more.
-    pub(crate) fn screen(&self, notes: &[String], room: usize) -> String {
-        let fits = |text: &String| height(self.layout, text) <= room;
-        let most = if room == usize::MAX { usize::MAX } else { MOST_POINTS };
-        let mut smaller = (1..MOST_POINTS).rev().map(|points| self.text(Depth::Summary, notes, points));
-
-        let whole = self.text(Depth::Summary, notes, most);
-        if fits(&whole) {
-            return whole;
-        }
-        smaller.find(fits).unwrap_or_else(|| self.text(Depth::Tight, notes, 1))
-    }
-
-    /// Returns the plan with at most so many warnings and notes.
-    pub(crate) fn text(&self, depth: Depth, notes: &[String], points: usize) -> String {
+    /// Returns the plan with all its warnings, and these notes.
+    pub(crate) fn text(&self, depth: Depth, notes: &[String]) -> String {
         let mut blocks = vec![self.heading(), self.stage_table(depth)];
 
-        let mut sections = vec![self.settings(depth), self.checks(depth, notes, points)];
+        let mut sections = vec![self.settings(depth), self.checks(depth, notes)];
         if self.planned.plan.has_work() {
             sections.extend([
                 self.impact_section(depth),
@@ -150,7 +132,7 @@ impl PlanView<'_> {
         }
 
         for names in [values, self.choices()].iter().filter(|names| !names.is_empty() && !self.is_plain) {
-            section.lines.push(Line::of(&self.named(depth, LABEL_WIDTH, "", names, 2)));
+            section.lines.push(Line::of(&names.join(", ")));
         }
         section
     }
@@ -160,10 +142,6 @@ impl PlanView<'_> {
         let mut said = IndexSet::new();
         for Headline { text, names, is_harm } in impact::headlines(self.planned) {
             let is_first = section.lines.is_empty();
-            if depth == Depth::Tight && !is_harm && !is_first {
-                continue;
-            }
-
             let mut line =
                 if is_harm { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
             if !names.is_empty() {
@@ -189,7 +167,7 @@ impl PlanView<'_> {
         }
         let mut more = impact::chosen_losses(self.planned);
         more.extend(impact::interruptions(self.planned));
-        more.extend(drains.order.as_ref().filter(|_| self.is_plain).map(drain_problems::order_line));
+        more.extend(drains.order.as_ref().filter(|_| self.is_plain).map(order_line));
         section.lines.extend(more.iter().filter(|text| !said.contains(*text)).map(|text| Line::of(text)));
         section
     }
@@ -201,7 +179,7 @@ impl PlanView<'_> {
             return Section::default();
         }
 
-        let mut section = Section::new("Extras", "extras", self.named(depth, LABEL_WIDTH, "kup ", &steps, 1));
+        let mut section = Section::new("Extras", "extras", format!("kup {}", one_line(&steps.join(", "))));
         if depth >= Depth::Details {
             let text = "the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them";
             section.lines.push(Line::of(text));
@@ -235,7 +213,7 @@ impl PlanView<'_> {
             lines.push(format!("the run also waits for approvals: it {asks}"));
         }
         lines.extend(match depth {
-            Depth::Tight | Depth::Summary => None,
+            Depth::Summary => None,
             Depth::Details => times.measured_by(),
             Depth::Steps => Some(times.explanation()),
         });
@@ -264,7 +242,7 @@ impl PlanView<'_> {
                 section.lines.extend(
                     later.last().map(|last| Line::of(&format!("after that, there is none: {}", last.loses))),
                 );
-            } else if depth == Depth::Summary {
+            } else {
                 section.lines.push(Line::of("after that, see `kup doc way-back`"));
             }
             return section;

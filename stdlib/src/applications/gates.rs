@@ -85,7 +85,7 @@ impl Operators {
         }
 
         let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
-        found.warnings.extend(lines.chain(operators.forbidden.into_values()));
+        found.warnings.extend(lines.chain(operators.forbidden.into_values()).map(Finding::plain));
         Ok(found)
     }
 

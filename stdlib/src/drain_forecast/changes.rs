@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::{Advice, Remedy};
+use engine::problem::{Advice, Finding, Remedy};
 
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
@@ -12,6 +12,7 @@ use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
 use crate::api;
+use crate::finding::NO_OTHER_NODE;
 use crate::scheduling::budgets::{allow_second_pod, commands};
 use crate::scheduling::webhooks::Webhook;
 
@@ -84,6 +85,13 @@ impl PlanForecast {
     /// Returns all that slows down or blocks the drains.
     pub fn causes(&self) -> impl Iterator<Item = &Cause> {
         self.drains.iter().flat_map(|drain| &drain.causes)
+    }
+
+    /// Returns the findings of `check disruption budgets` that these causes supersede. The check knows neither the order of the
+    /// drains, nor the nodes that a provider adds.
+    pub fn superseded_findings(&self) -> Vec<Finding> {
+        let budgets = self.causes().flat_map(|cause| cause.budgets.iter().map(move |budget| (budget, cause)));
+        budgets.map(|(budget, cause)| NO_OTHER_NODE.at(budget, &cause.text)).collect()
     }
 
     /// Returns the proposed commands that free the drains, each once. Those that delete a budget come before its patches.

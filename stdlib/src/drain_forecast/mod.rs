@@ -158,7 +158,7 @@ pub struct PlanForecast {
     /// Whether Cluster Autoscaler or Karpenter runs.
     pub has_autoscaler: bool,
     /// What else can disturb the drains.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Finding>,
 }
 
 impl PlanForecast {
@@ -353,8 +353,7 @@ pub async fn of_plan(
     // Only kup's own drains ask the gates.
     let gates = if replacement.is_some() { Found::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
-        [warnings::all(kube, plan, &cluster, &turns, &mut unknown).await, gates.warnings, of_annotations]
-            .concat();
+        [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_annotations].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
     let starting = starting.map(|app| app.name.clone()).collect();
 

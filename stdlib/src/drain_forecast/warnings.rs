@@ -22,34 +22,22 @@ const KEEPS_LAST_REPLICA: [&str; 2] = [DEFAULT_POLICY, "allow-if-replica-is-stop
 
 const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 
-/// Returns the warnings for the drains of a plan, without those of a check that the plan has.
+/// Returns the warnings for the drains of a plan.
 pub(super) async fn all(
     kube: &kube::Client,
-    plan: &Plan,
     cluster: &Cluster,
     turns: &[Turn],
     unknown: &mut Vec<String>,
-) -> Vec<String> {
-    let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
-    let mut findings = Vec::new();
-    if !has_check("check addons") {
-        findings.extend(
-            super::or_unknown(api::daemon_sets(kube).await, unknown).iter().filter_map(kured::reboots),
-        );
-    }
-    if !has_check("check webhooks") {
-        let found = super::or_unknown(webhooks::findings(kube).await.map(|(found, ..)| found), unknown);
-        findings.extend(found.named.into_iter().chain(found.warnings));
-    }
+) -> Vec<Finding> {
+    let daemon_sets = super::or_unknown(api::daemon_sets(kube).await, unknown);
+    let mut warnings: Vec<Finding> = daemon_sets.iter().filter_map(kured::reboots).collect();
 
-    let with_hint = |finding: Finding| {
-        [finding.text, finding.hint.to_string()].join("; ").trim_end_matches("; ").to_string()
-    };
-    let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
+    let found = super::or_unknown(webhooks::findings(kube).await.map(|(found, ..)| found), unknown);
+    warnings.extend(found.named.into_iter().chain(found.warnings));
 
     warnings.extend(broken_before(cluster));
     let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
-    warnings.extend(last_replicas(kube, &nodes).await.unwrap_or_else(|failure| vec![failure.message]));
+    warnings.extend(super::or_unknown(last_replicas(kube, &nodes).await, unknown));
     warnings
 }
 
@@ -57,11 +45,14 @@ pub(super) async fn all(
 pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> Found {
     let own = plan.applications.as_ref().map_or("", |settings| &settings.gates);
     let found = Operators::for_plan(kube, own).await;
-    found.unwrap_or_else(|failure| Found { lines: Vec::new(), warnings: vec![failure.message] })
+    found.unwrap_or_else(|failure| Found {
+        lines: Vec::new(),
+        warnings: vec![Finding::plain(failure.message)],
+    })
 }
 
 /// Returns a warning for each annotation that has no effect, with the workloads that have it.
-pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<String> {
+pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<Finding> {
     let mut by_mistake: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (name, controller) in controllers {
         for mistake in &controller.mistakes {
@@ -73,13 +64,13 @@ pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<S
     for (mistake, mut workloads) in by_mistake {
         workloads.sort();
         workloads.dedup();
-        warnings.push(format!("{}: {mistake}", first_of(&workloads, MOST_NAMED)));
+        warnings.push(Finding::plain(format!("{}: {mistake}", first_of(&workloads, MOST_NAMED))));
     }
     warnings
 }
 
 /// Names the applications that have pods which are not Ready now.
-fn broken_before(cluster: &Cluster) -> Option<String> {
+fn broken_before(cluster: &Cluster) -> Option<Finding> {
     let mut broken = Vec::new();
     for app in cluster.apps.values().filter(|app| app.is_awaited && !app.has_last_pod()) {
         let pods = app.pods.min(app.size());
@@ -87,13 +78,16 @@ fn broken_before(cluster: &Cluster) -> Option<String> {
             broken.push(format!("{} has {} of {pods}", app.name, app.ready));
         }
     }
-    (!broken.is_empty()).then(|| {
-        format!("kup will not wait for pods that are not Ready now: {}", first_of(&broken, MOST_NAMED))
-    })
+    if broken.is_empty() {
+        return None;
+    }
+
+    let names = first_of(&broken, MOST_NAMED);
+    Some(Finding::plain(format!("kup will not wait for pods that are not Ready now: {names}")))
 }
 
 /// Names the volumes of Longhorn whose only healthy replica is on a node that is drained.
-async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<Vec<String>> {
+async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<Option<Finding>> {
     let list = async |kind: &str| {
         let what = format!("list the {kind} of Longhorn");
         let objects = api::objects(&what, kube, &format!("{LONGHORN}/{kind}"), ListParams::default()).await;
@@ -101,7 +95,7 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
     };
     let replicas = list("replicas").await?;
     if replicas.is_empty() {
-        return Ok(Vec::new());
+        return Ok(None);
     }
 
     let settings = list("settings").await?;
@@ -125,12 +119,13 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
         }
     }
     if last.is_empty() || !KEEPS_LAST_REPLICA.contains(&policy) {
-        return Ok(Vec::new());
+        return Ok(None);
     }
 
-    let warning = format!(
-        "Longhorn keeps the only healthy replica of a volume on its node, so the drain cannot end: {}; add a replica, or change its setting `node-drain-policy`, which is `{policy}`",
-        first_of(&last, MOST_NAMED)
+    let volumes = first_of(&last, MOST_NAMED);
+    let text = format!(
+        "Longhorn keeps the only healthy replica of a volume on its node, so the drain cannot end: {volumes}"
     );
-    Ok(vec![warning])
+    let hint = format!("add a replica, or change its setting `node-drain-policy`, which is `{policy}`");
+    Ok(Some(Finding::plain(text).with_hint(hint)))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::{cgroup_driver, configuration, step};
 use crate::dated_table::{DatedTable, table};
-use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
+use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::runtimes::Runtime;
@@ -150,7 +150,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             warning.hint = "repair this soon; the upgrade can run".into();
         }
         if warning.places.len() == all.len() && all.len() > 3 {
-            warning.places = vec!["all machines".to_string()];
+            warning.places = vec![ALL_MACHINES.to_string()];
         }
     }
     findings

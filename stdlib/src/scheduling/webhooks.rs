@@ -271,8 +271,12 @@ pub(crate) async fn dead_for_pods_of(
 
     let mut findings = Vec::new();
     for (text, webhook, pods) in dead.into_iter().filter(|(_, _, pods)| !pods.is_empty()) {
-        let text = format!("{text}, so no pod can replace {}", first_of(&pods, 3));
-        findings.push(WEBHOOK.at(&webhook.name, text).with_hint(webhook.or_fail_open(REPAIR)));
+        let hint = format!(
+            "{}; until then, no pod can replace {}",
+            webhook.or_fail_open(REPAIR),
+            first_of(&pods, 3)
+        );
+        findings.push(WEBHOOK.at(&webhook.name, text).with_hint(hint));
     }
     Ok(findings)
 }

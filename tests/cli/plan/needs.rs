@@ -214,7 +214,9 @@ fn a_dead_webhook_blocks_each_plan_that_drains_one_of_its_pods() {
     let text =
         with_webhook(REBOOT, json!({ "namespaceSelector": { "matchLabels": { "mesh": "on" } } }), false);
     assert_one(&text, "blocked: webhook inject.example is required");
-    assert!(text.contains("no pod can replace shop/"), "{text}");
+    // An upgrade also has `check webhooks`, which finds the same.
+    let text = with_webhook(UPGRADE, json!({}), false);
+    assert_eq!(text.matches("webhook inject.example is required").count(), 1, "{text}");
 
     for selector in ["namespaceSelector", "objectSelector"] {
         let unused = json!({ selector: { "matchLabels": { "mesh": "other" } } });

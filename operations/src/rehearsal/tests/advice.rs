@@ -49,7 +49,7 @@ fn reword_plan(planned: &mut Planned) {
 
 /// Returns the verdict, the command that kup proposes, and its questions.
 fn decisions(planned: &Planned) -> String {
-    let verdict = Verdict::of_plan(planned, &[]);
+    let verdict = Verdict::of_plan(planned);
     let reasons = verdict.blockers.iter().chain(&verdict.warnings);
     let reasons = Vec::from_iter(reasons.map(|reason| (reason.topic, reason.fix.remedies())));
     let way_out = way_out(planned, &RunOptions::default());

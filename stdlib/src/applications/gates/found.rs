@@ -15,7 +15,7 @@ pub(crate) struct Found {
     /// A line for each gate with objects, such as `RabbitMQ: 1 object, on w1, w2`.
     pub(crate) lines: Vec<String>,
     /// A warning for each gate of the user that finds no resource, no object, no node or no field.
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Finding>,
 }
 
 impl Operators {
@@ -26,13 +26,14 @@ impl Operators {
         let own = own_rows(own).map_err(Failure::last)?;
         let mut found = Found::default();
         if has_file && own.is_empty() {
-            found.warnings.push("the file in `gates` has no `[[gate]]`".to_string());
+            found.warnings.push(Finding::plain("the file in `gates` has no `[[gate]]`"));
         }
 
         // Only the gates of the user get warnings.
         let mut warn = |gate: &Gate, what: String| {
             if own.iter().any(|own| own.name == gate.name) {
-                found.warnings.push(format!("the gate `{}` {what}; correct the file in `gates`", gate.name));
+                let text = format!("the gate `{}` {what}", gate.name);
+                found.warnings.push(Finding::plain(text).with_hint("correct the file in `gates`"));
             }
         };
         for gate in own.iter().filter(|gate| !gate.off && active.iter().all(|row| row.name != gate.name)) {

@@ -89,8 +89,6 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         applications: None,
         node_tests: None,
     };
-    let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
-    let knows_kubelets = has_check("check machines");
     let uploaded = uploaded_settings(&cx, plan).await;
 
     let mut asks = Vec::new();
@@ -102,7 +100,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
             if turn.boots && node.ready {
                 reboots.extend(turn.restart.map(|step| (step, node)));
             }
-            asks.push(check_node(&cx, plan, node, turn, knows_kubelets));
+            asks.push(check_node(&cx, plan, node, turn));
         }
     }
     let mut all = Vec::new();
@@ -116,7 +114,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(l2_announcements::warning(&cx, plan, own).await);
-    all.extend(refused_pods(&cx, plan, has_check("check webhooks")).await);
+    all.extend(refused_pods(&cx, plan).await);
     for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
         all.push(Found { step, refuses, finding });
     }
@@ -236,11 +234,10 @@ async fn uploaded_settings(cx: &Context, plan: &Plan) -> String {
     text.ok().flatten().unwrap_or_default().to_lowercase()
 }
 
-/// Checks one node. With `knows_kubelet`, `check machines` says whether its kubelet can start.
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn, knows_kubelet: bool) -> Vec<Found> {
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<Found> {
     let mut results = Vec::new();
-    if let Some(step) = turn.restart.filter(|_| turn.starts_runtime || !knows_kubelet) {
-        let result = retried(&cx.ports, || comes_back(cx, node, &turn, knows_kubelet)).await;
+    if let Some(step) = turn.restart {
+        let result = retried(&cx.ports, || comes_back(cx, node, &turn)).await;
         results.push((step, "whether the node comes back", result));
     }
     if let Some(step) = turn.os_upgrade {
@@ -266,7 +263,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn, knows_ku
 }
 
 /// Reads a node, and finds what would keep it from working after its restart.
-async fn comes_back(cx: &Context, node: &Node, turn: &Turn, knows_kubelet: bool) -> Result<Findings> {
+async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> {
     let host = Host::named(cx, node);
     let mut queries = start::queries();
     queries.push(kubelet_certificate::query());
@@ -279,17 +276,13 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn, knows_kubelet: bool)
 
     let mut findings = Findings::default();
     if start::has_own_kubelet(node) {
-        if !knows_kubelet {
-            start::kubelet(&kubelet, &mut findings);
-            findings.extend(kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?);
-        }
+        start::kubelet(&kubelet, &mut findings);
+        findings.extend(kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?);
         if !turn.installs_kubelet {
             start::installed_version(&kubelet.facts, &cx.inventory, &mut findings);
         }
         if turn.starts_runtime {
             configuration::check_start(&kubelet.facts, &mut findings);
-        }
-        if turn.starts_runtime && !knows_kubelet {
             cgroup_driver::check(&kubelet, &mut findings);
         }
         if turn.boots {
@@ -326,12 +319,9 @@ fn merge(all: &mut Vec<Found>, new: Found) {
     all.push(new);
 }
 
-/// Returns why the evicted pods could not be created again. With `knows_webhooks`, a step reports those without endpoints.
-async fn refused_pods(cx: &Context, plan: &Plan, knows_webhooks: bool) -> Vec<Found> {
+/// Returns why the evicted pods could not be created again.
+async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Found> {
     let tested = returns::test_plan(cx, plan).await;
-    if knows_webhooks && tested.findings.is_empty() {
-        return Vec::new();
-    }
     let dead = dead_webhooks(cx, plan, &tested.admitted).await;
 
     let mut all = Vec::new();
@@ -347,9 +337,7 @@ async fn refused_pods(cx: &Context, plan: &Plan, knows_webhooks: bool) -> Vec<Fo
             plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
         all.push(Found { step, refuses: refuses && !may_be_repaired, finding });
     }
-    if !knows_webhooks {
-        all.extend(dead);
-    }
+    all.extend(dead);
     all
 }
 

@@ -5,20 +5,16 @@ use engine::plan::StepId;
 use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
-    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage,
-    for_the_run, is_refusal,
+    BetterOrder, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage, for_the_run,
+    is_refusal,
 };
 
 use stdlib::finding::is_about_budget;
 
 use crate::options::GlobalOptions;
-use crate::plan::losses;
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Entry, Reason, Topic};
-use crate::wording::{count, first_of};
-
-/// From this number on, possible pauses are one warning.
-const MANY_PAUSES: usize = 3;
+use crate::plan::reasons::{Reason, Topic};
+use crate::wording::first_of;
 
 /// Several nodes whose drains are described in one line.
 #[derive(Default)]
@@ -46,18 +42,11 @@ impl Group<'_> {
     }
 }
 
-/// Returns the warnings of the forecast, each with what to do.
-pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
-    let forecast = &planned.drains;
-    let mut all = blocked(forecast, &planned.blockers);
-    all.extend(pauses(&forecast.dangers));
-    all.extend(losses::warnings(&forecast.losses, &planned.plan));
-    all.extend(down(&forecast.drains));
-    all.extend(stopped(forecast));
-
-    all.extend(forecast.warnings.iter().map(|text| Reason::new(Topic::Drains, "drains", text)));
-    all.extend(forecast.unknown.iter().map(|why| Reason::new(Topic::Drains, "drain forecast", why)));
-    all
+/// Returns what else can disturb the drains, and what the forecast could not read.
+pub(super) fn other_findings(planned: &Planned) -> Vec<Reason> {
+    let PlanForecast { warnings, unknown, .. } = &planned.drains;
+    let found = warnings.iter().map(|finding| Reason::of_finding(Topic::Drains, "drains", finding));
+    found.chain(unknown.iter().map(|why| Reason::new(Topic::Drains, "drain forecast", why))).collect()
 }
 
 /// Returns the advice for each cause at which the run must pause.
@@ -71,7 +60,7 @@ pub(crate) fn certain_pauses(forecast: &PlanForecast) -> Vec<Advice> {
 }
 
 /// Gives each budget that a check refuses the advice of the forecast, which has tried it in the whole run.
-pub(super) fn advise_on_budgets(planned: &mut Planned, options: &GlobalOptions) {
+pub(crate) fn advise_on_budgets(planned: &mut Planned, options: &GlobalOptions) {
     let groups = groups(&planned.drains.drains, DrainVerdict::Blocked);
     for (_, failure) in &mut planned.blockers {
         let mut is_changed = false;
@@ -89,12 +78,11 @@ pub(super) fn advise_on_budgets(planned: &mut Planned, options: &GlobalOptions) 
     }
 }
 
-/// Returns whether the forecast has its own warning for the finding of a check.
-pub(super) fn is_in_forecast(forecast: &PlanForecast, finding: &Finding) -> bool {
-    forecast.causes().flat_map(|cause| &cause.budgets).any(|budget| is_about_budget(finding, budget))
+/// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
+pub(super) fn blocked_drains(planned: &Planned) -> Vec<Reason> {
+    blocked(&planned.drains, &planned.blockers)
 }
 
-/// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
 fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reason> {
     let has_refusal = forecast.losses.refusal().is_some();
     let result = match forecast.replacement.as_ref().and_then(|replacement| replacement.provider) {
@@ -119,42 +107,19 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reaso
     all
 }
 
-/// Returns a warning for each certain pause, and one for many possible ones.
-fn pauses(dangers: &[Danger]) -> Vec<Reason> {
-    let pauses = dangers.iter().filter(|danger| danger.kind == DangerKind::Pause);
-    let (certain, possible): (Vec<&Danger>, Vec<&Danger>) = pauses.partition(|danger| danger.certain);
-    let warning = |topic: Topic, danger: &Danger| {
-        Reason::new(topic, &danger.application, &danger.text).with_fix(&danger.fix)
-    };
-
-    let mut all: Vec<Reason> = certain.into_iter().map(|danger| warning(Topic::Pause, danger)).collect();
-    if possible.len() < MANY_PAUSES {
-        all.extend(possible.into_iter().map(|danger| warning(Topic::PossiblePause, danger)));
-        return all;
+/// Returns a warning for each certain or possible pause.
+pub(super) fn pauses(planned: &Planned) -> Vec<Reason> {
+    let mut all = Vec::new();
+    for danger in planned.drains.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
+        let topic = if danger.certain { Topic::Pause } else { Topic::PossiblePause };
+        all.push(Reason::new(topic, &danger.application, &danger.text).with_fix(&danger.fix));
     }
-
-    // Too many possible pauses would hide the other warnings, so they become the entries of one.
-    let mut entries = Vec::new();
-    for Danger { application, text, fix, .. } in possible {
-        entries.push(Entry {
-            application: application.clone(),
-            text: format!("{text}: {fix}"),
-            stands_out: false,
-        });
-    }
-    let applications: IndexSet<&str> = entries.iter().map(|entry| entry.application.as_str()).collect();
-    let about = count(applications.len(), "application");
-    let group = Reason::new(
-        Topic::PossiblePause,
-        about,
-        "the run can pause if their pods are slow, or with bad luck",
-    );
-    all.push(group.with_entries(entries));
     all
 }
 
 /// Returns the applications with several replicas that lose all of them.
-fn stopped(forecast: &PlanForecast) -> Vec<Reason> {
+pub(super) fn stopped_applications(planned: &Planned) -> Vec<Reason> {
+    let forecast = &planned.drains;
     let fix = if forecast.replacement.is_some() {
         "give each of them a disruption budget, or tell their owners"
     } else {
@@ -182,19 +147,23 @@ pub fn slow_lines(forecast: &PlanForecast) -> Vec<String> {
 }
 
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' applications and what to do.
-fn down(drains: &[DrainForecast]) -> impl Iterator<Item = Reason> {
+pub(super) fn cordoned_nodes(planned: &Planned) -> Vec<Reason> {
+    let drains = &planned.drains.drains;
     let mut apps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
         apps_of.entry(&short.cordoned).or_default().insert(short.application.clone());
     }
-    apps_of.into_iter().map(|(node, apps)| {
+
+    let mut all = Vec::new();
+    for (node, apps) in apps_of {
         let apps = first_of(&Vec::from_iter(apps));
         let text = format!(
             "{node} was cordoned before the run and stays cordoned, so some pods do not start again: {apps}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
-        Reason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix)
-    })
+        all.push(Reason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
+    }
+    all
 }
 
 /// Proposes another order, with what it improves.

@@ -4,20 +4,22 @@ use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use stdlib::drain_forecast::{Decision, Loss, LossKind, Losses, is_refusal};
 
+use crate::plan::planning::Planned;
 use crate::plan::reasons::{Entry, Reason, Topic};
 use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such pods, and `job_selector` chooses them by their labels";
 
 /// Returns the warnings that released versions had for the losses which the user has chosen.
-pub(super) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Reason> {
+pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Reason> {
     let chosen = losses.with(Decision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
     emptydirs(&data).into_iter().chain(lost_work(&work)).collect()
 }
 
 /// Returns the warnings about the losses that the drains do not refuse, and about which the user has not decided.
-pub(super) fn warnings(losses: &Losses, plan: &Plan) -> Vec<Reason> {
+pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
+    let (losses, plan) = (&planned.drains.losses, &planned.plan);
     let allowed = losses.with(Decision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
     let (machines, work): (Vec<&Loss>, Vec<&Loss>) =
@@ -96,7 +98,7 @@ fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<Reason> {
 }
 
 /// Returns an entry for each loss. The oldest work comes first.
-pub(super) fn entries(losses: &[&Loss]) -> Vec<Entry> {
+pub(crate) fn entries(losses: &[&Loss]) -> Vec<Entry> {
     let mut losses = losses.to_vec();
     losses.sort_by_key(|loss| {
         std::cmp::Reverse(if loss.kind == LossKind::EmptyDirs { None } else { loss.age })
@@ -111,7 +113,7 @@ pub(super) fn entries(losses: &[&Loss]) -> Vec<Entry> {
 }
 
 /// Replaces the refusals of single drains by one for the whole plan, because one decision answers them all.
-pub(super) fn join_refusals(failures: &mut Vec<(StepId, Failure)>, losses: &Losses) {
+pub(crate) fn join_refusals(failures: &mut Vec<(StepId, Failure)>, losses: &Losses) {
     let Some(whole) = losses.refusal() else { return };
     let Some((first, failure)) = failures.iter_mut().find(|(_, failure)| is_refusal(&failure.hint)) else {
         return;

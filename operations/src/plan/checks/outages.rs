@@ -7,25 +7,28 @@ use std::path::Path;
 use dsl::program::Kind;
 use engine::plan::{Plan, Step};
 
-use super::own_commands::{Answer, OwnCommands};
+use crate::plan::own_commands::{Answer, OwnCommands};
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
 
 /// Returns a warning for each line of the playbook that runs such a command on nodes that are not drained. The certain ones come
 /// first.
-pub(crate) fn warnings(plan: &Plan, playbook_dir: &Path) -> Vec<String> {
+pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
+    let Planned { plan, session, .. } = planned;
     let mut lines = HashSet::new();
-    let mut found: Vec<(Answer, String)> = Vec::new();
+    let mut found: Vec<(Answer, Reason)> = Vec::new();
     for step in &plan.steps {
-        if step.kind == Kind::Command && step.changes() && lines.insert(step.span) {
-            found.extend(warning(plan, step, playbook_dir));
+        if step.kind == Kind::Command && step.changes() && step.touches_cluster() && lines.insert(step.span) {
+            found.extend(warning(plan, step, &session.playbook_dir));
         }
     }
 
     found.sort_by_key(|(answer, _)| *answer != Answer::Yes);
-    found.into_iter().map(|(_, text)| text).collect()
+    found.into_iter().map(|(_, warning)| warning).collect()
 }
 
 /// Returns whether the command of a step interrupts a service, and the warning, if the step needs one.
-fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, String)> {
+fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, Reason)> {
     let lane = plan.lane_of(step.scope)?;
     let each = plan.lanes(plan.each_of(lane)?)?;
     let nodes = each.lanes.len();
@@ -45,9 +48,9 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, Str
         Answer::Yes => ". If they have the replicas of one service",
     };
     let text = format!(
-        "`{}` runs on {at_once} of {nodes} nodes at the same time{danger}, it can be down: use `batch=1`, and `wait until` it \
-         works again",
+        "`{}` runs on {at_once} of {nodes} nodes at the same time{danger}, it can be down",
         step.text
     );
-    Some((answer, text))
+    let fix = "use `batch=1`, and `wait until` it works again";
+    Some((answer, Reason::new(Topic::Other, "commands", text).with_fix(fix)))
 }

@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 use dsl::node_command::{declares, for_node, shell_variables};
 use dsl::value::Value;
 
-use super::planning::Planned;
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
 use crate::playbook::shell;
 
 /// The settings of kup whose value is a command for each node.
@@ -16,7 +17,7 @@ pub(super) const COMMANDS: [&str; 5] = ["api_leave", "api_join", "lb_leave", "lb
 const GIVEN: [&str; 7] = ["node", "PWD", "PPID", "IFS", "RANDOM", "HOSTNAME", "KUBECONFIG"];
 
 /// Returns a warning for each command that would fail, or would get an empty text for a variable.
-pub fn warnings(planned: &Planned) -> Vec<String> {
+pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
     let session = &planned.session;
     let is_real = session.ports.http.is_some();
     let mut found = Vec::new();
@@ -29,20 +30,25 @@ pub fn warnings(planned: &Planned) -> Vec<String> {
         };
 
         if let Err(why) = shell::check(&line) {
-            found.push(format!("the shell cannot parse `{name}` with its node, `{line}`: {why}"));
+            found.push(warning(format!("the shell cannot parse `{name}` with its node, `{line}`: {why}")));
             continue;
         }
         if let Some(variable) = missing_variable(&line) {
-            found.push(format!(
-                "`{name}` has `${variable}`, which is not in the environment of kup; for the node, write `${{node}}` or \
-                 `${{node.internal_ip}}`"
-            ));
+            let text = format!("`{name}` has `${variable}`, which is not in the environment of kup");
+            found.push(warning(text).with_fix("for the node, write `${node}` or `${node.internal_ip}`"));
         }
         if is_real && let Some(program) = missing_program(&line) {
-            found.push(format!("`{name}` runs `{program}`, but this machine has no such program; a relative path starts in the current folder"));
+            let text = format!("`{name}` runs `{program}`, but this machine has no such program");
+            found.push(
+                warning(text).with_fix("check its path; a relative one starts in the current directory"),
+            );
         }
     }
     found
+}
+
+fn warning(text: String) -> Reason {
+    Reason::new(Topic::Other, "commands", text)
 }
 
 /// Returns whether a command reads a file or changes its surroundings, so that kup cannot know its variables and programs.

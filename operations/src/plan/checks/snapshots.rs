@@ -6,13 +6,14 @@ use std::path::Path;
 
 use engine::claim::Name;
 
-use super::planning::Planned;
 use crate::files::paths::normalized;
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
 
 /// Returns a warning if a plan saves a snapshot in a work tree. A simulation writes no file.
-pub fn warning(planned: &Planned) -> Option<String> {
+pub(super) fn warning(planned: &Planned) -> Vec<Reason> {
     if planned.cluster.simulated {
-        return None;
+        return Vec::new();
     }
 
     let saves =
@@ -20,19 +21,23 @@ pub fn warning(planned: &Planned) -> Option<String> {
     let folders: BTreeSet<&str> = saves.filter_map(|step| step.args.get("into")?.as_text()).collect();
     folders
         .into_iter()
-        .find_map(|folder| in_work_tree(&engine::local_path(&planned.session.playbook_dir, folder).ok()?))
+        .filter_map(|folder| in_work_tree(&engine::local_path(&planned.session.playbook_dir, folder).ok()?))
+        .collect()
 }
 
 /// Returns a warning if a folder for snapshots is in a work tree. The folder need not exist.
-pub fn in_work_tree(folder: &Path) -> Option<String> {
+pub fn in_work_tree(folder: &Path) -> Option<Reason> {
     let folder = normalized(folder);
     // A link can lead out of the work tree.
     let existing = folder.ancestors().find_map(|path| path.canonicalize().ok())?;
-    existing.ancestors().any(|path| path.join(".git").exists()).then(|| {
-        format!(
-            "`{}` is in a Git work tree, where `git clean` or the next CI job deletes the snapshots, and a commit \
-             publishes all Secrets; name a folder outside of it, such as /var/lib/kup/snapshots",
-            folder.display()
-        )
-    })
+    if !existing.ancestors().any(|path| path.join(".git").exists()) {
+        return None;
+    }
+
+    let text = format!(
+        "`{}` is in a Git work tree, where `git clean` or the next CI job deletes the snapshots, and a commit publishes all Secrets",
+        folder.display()
+    );
+    let fix = "use a directory outside of it, such as /var/lib/kup/snapshots";
+    Some(Reason::new(Topic::Other, "snapshots", text).with_fix(fix))
 }

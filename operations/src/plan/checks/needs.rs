@@ -8,12 +8,19 @@ use engine::problem::Failure;
 use runtime::session::Session;
 use stdlib::preflight::of_plan::{self, Found};
 
+use super::repeats::Reported;
 use crate::plan::own_commands::OwnCommands;
 
 type Failed = Vec<(StepId, Failure)>;
 
 /// Adds the findings that block the run, and the others as risks. An accepted finding is only a risk.
-pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Failed, risks: &mut Failed) {
+pub(crate) async fn check(
+    plan: &mut Plan,
+    session: &Session,
+    blockers: &mut Failed,
+    fails_now: &Failed,
+    risks: &mut Failed,
+) {
     // Find out what each command of the user does on its node.
     let mut work_of_commands = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
@@ -33,8 +40,16 @@ pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Fai
             plan.acceptance(name)
         });
         match open {
-            Ok(note) => risks.push((step, Failure::last(note.warnings().join("; ")))),
-            Err(failure) if refuses => blockers.push((step, failure)),
+            Ok(note) => risks.push((step, Failure::of(note.findings().to_vec()))),
+            Err(failure) if refuses => {
+                // A check of the playbook may report this already, and stop the run before the step.
+                let earlier = fails_now.iter().chain(risks.iter()).filter(|(id, _)| *id < step);
+                let mut known = Reported::default();
+                known.add(blockers.iter().chain(earlier).flat_map(|(_, failure)| &failure.findings));
+                if !known.has_all(&failure.findings) {
+                    blockers.push((step, failure));
+                }
+            }
             Err(failure) => risks.push((step, failure)),
         }
     }

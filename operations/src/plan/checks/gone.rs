@@ -4,13 +4,14 @@
 use dsl::value::Value;
 use engine::claim::Name;
 
-use super::planning::Planned;
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
 
 /// Returns a warning if a plan with `gone=true` deletes a node that is Ready, and does not drain it.
-pub fn warning(planned: &Planned) -> Option<String> {
+pub(super) fn ready_node(planned: &Planned) -> Vec<Reason> {
     let plan = &planned.plan;
     if plan.params.get("gone") != Some(&Value::Bool(true)) {
-        return None;
+        return Vec::new();
     }
 
     for step in plan.steps.iter().filter(|step| step.changes()) {
@@ -21,11 +22,10 @@ pub fn warning(planned: &Planned) -> Option<String> {
             && !is_drained
         {
             let member = if node.etcd { " and its member of etcd" } else { "" };
-            return Some(format!(
-                "{name} is Ready, but `gone=true` removes it{member} without a drain; check the name, and if this machine still \
-                 works, enter the same command without `--set gone=true`"
-            ));
+            let text = format!("{name} is Ready, but `gone=true` removes it{member} without a drain");
+            let fix = "check the name, and if this machine still works, enter the same command without `--set gone=true`";
+            return vec![Reason::new(Topic::Other, "gone", text).with_fix(fix)];
         }
     }
-    None
+    Vec::new()
 }

@@ -1,0 +1,61 @@
+//! The sources of a plan's blockers and warnings, and the one place where they merge.
+
+mod commands;
+pub mod drains;
+mod gone;
+mod hosts;
+mod logins;
+pub(super) mod losses;
+pub(super) mod needs;
+mod outages;
+mod pace;
+mod repeats;
+pub mod snapshots;
+mod steps;
+
+use self::repeats::Reported;
+use super::planning::Planned;
+use super::reasons::{Reason, ranked};
+
+/// Each source of warnings. If two report the same finding, the earlier one keeps it.
+const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
+    steps::failing_now,
+    steps::warnings_of_checks,
+    steps::risks,
+    steps::broken_laws,
+    drains::blocked_drains,
+    drains::pauses,
+    losses::warnings,
+    drains::cordoned_nodes,
+    drains::stopped_applications,
+    drains::other_findings,
+    pace::tight_window,
+    pace::small_batch,
+    gone::ready_node,
+    hosts::unreachable,
+    hosts::hosts_file,
+    hosts::unasked_servers,
+    outages::warnings,
+    steps::rehearsal,
+    logins::stored_as_plain_text,
+    commands::warnings,
+    snapshots::warning,
+    steps::unsendable,
+];
+
+/// Returns the blockers and the warnings of a plan, the most urgent one first.
+pub(super) fn all(planned: &Planned) -> (Vec<Reason>, Vec<Reason>) {
+    let blockers = steps::blockers(planned);
+    let mut reported = Reported::default();
+    reported.add(blockers.iter().flat_map(|blocker| &blocker.findings));
+    reported.add(&planned.drains.superseded_findings());
+
+    let mut warnings = Vec::new();
+    for source in WARNINGS {
+        let mut found = source(planned);
+        found.retain(|warning| !reported.has_all(&warning.findings));
+        reported.add(found.iter().flat_map(|warning| &warning.findings));
+        warnings.extend(found);
+    }
+    (ranked(blockers), ranked(warnings))
+}

@@ -1,0 +1,82 @@
+//! What the probes, the laws and the rehearsal have found about the steps of a plan.
+
+use engine::law::Violation;
+use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
+use stdlib::drain_forecast::{Decision, is_refusal};
+
+use super::losses;
+use crate::plan::laws::forbids_run;
+use crate::plan::names::step_name;
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
+
+/// Returns the failed checks and the broken laws that forbid the run.
+pub(super) fn blockers(planned: &Planned) -> Vec<Reason> {
+    let mut all = Vec::new();
+    for failed in &planned.blockers {
+        let mut blocker = of_failure(Topic::Other, &planned.plan, failed);
+        if is_refusal(&blocker.fix) {
+            blocker = blocker.with_entries(losses::entries(&planned.drains.losses.with(Decision::Refused)));
+        }
+        all.push(blocker);
+    }
+    all.extend(planned.violations.iter().filter(|broken| forbids_run(broken.law)).map(of_law));
+    all
+}
+
+/// Returns the checks that fail now, but run again after a change.
+pub(super) fn failing_now(planned: &Planned) -> Vec<Reason> {
+    let mut all = Vec::new();
+    for failed in &planned.fails_now {
+        let mut warning = of_failure(Topic::FailsNow, &planned.plan, failed);
+        warning.text += "; the run repeats this check";
+        all.push(warning);
+    }
+    all
+}
+
+/// Returns the warnings of all checks, also of those that have failed for another reason.
+pub(super) fn warnings_of_checks(planned: &Planned) -> Vec<Reason> {
+    let Planned { plan, blockers, fails_now, risks, .. } = planned;
+    let passed = plan.ids().map(|id| (id, plan.step(id).work.findings()));
+    let failed = blockers.iter().chain(fails_now).chain(risks).map(|(id, failure)| (*id, &*failure.warnings));
+
+    let mut all = Vec::new();
+    for (id, findings) in passed.chain(failed) {
+        for finding in findings {
+            all.push(Reason::of_finding(Topic::Check, step_name(plan, id), finding));
+        }
+    }
+    all
+}
+
+/// Returns the steps that run although their probe has failed.
+pub(super) fn risks(planned: &Planned) -> Vec<Reason> {
+    planned.risks.iter().map(|failed| of_failure(Topic::Risk, &planned.plan, failed)).collect()
+}
+
+/// Returns the broken laws that still allow the run.
+pub(super) fn broken_laws(planned: &Planned) -> Vec<Reason> {
+    planned.violations.iter().filter(|broken| !forbids_run(broken.law)).map(of_law).collect()
+}
+
+pub(super) fn rehearsal(planned: &Planned) -> Vec<Reason> {
+    planned.rehearsed.warnings.iter().map(|text| Reason::new(Topic::Other, "rehearsal", text)).collect()
+}
+
+/// Returns the messages that the run cannot send.
+pub(super) fn unsendable(planned: &Planned) -> Vec<Reason> {
+    let all = planned.unsendable.iter();
+    all.map(|(step, why)| Reason::new(Topic::Risk, step, format!("the message will not be sent: {why}")))
+        .collect()
+}
+
+fn of_failure(topic: Topic, plan: &Plan, (id, failure): &(StepId, Failure)) -> Reason {
+    let reason = Reason::new(topic, step_name(plan, *id), &failure.message).with_fix(&failure.hint);
+    Reason { output: failure.output.clone(), findings: failure.findings.clone(), ..reason }
+}
+
+fn of_law(broken: &Violation) -> Reason {
+    Reason::new(Topic::Law, format!("law {}", broken.law.name()), &broken.text)
+}
