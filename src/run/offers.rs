@@ -8,14 +8,11 @@ use operations::plan::reasons::Entry;
 use operations::wording::count;
 
 use crate::layout::Layout;
-use crate::style::{CYAN, DIM, RED, RESET};
+use crate::style::{CYAN, DIM, RED, RESET, YELLOW};
 use crate::terminal::{Console, questions};
 
 /// How many applications a question lists, unless the user asks for all.
 const MOST_ENTRIES: usize = 8;
-
-/// How many findings a question quotes.
-const MOST_REASONS: usize = 3;
 
 /// The questions of one command.
 pub(crate) struct Offers {
@@ -67,13 +64,11 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
     // The entries are the applications that the decision is about, and the reason of the offer is their heading.
     if !open.entries.is_empty() {
         console.alarm(&layout.wrap("", &one_line(&open.reasons[0])));
-    } else if open.is_needed {
-        // The user has not seen the plan yet, so quote what blocks it. Optional offers come after the plan.
-        for reason in open.reasons.iter().take(MOST_REASONS) {
-            console.alarm(&layout.line(&format!("{RED}blocked{RESET}: {}", one_line(reason))));
-        }
-        if open.reasons.len() > MOST_REASONS {
-            console.alarm(&format!("  and {}", count(open.reasons.len() - MOST_REASONS, "similar finding")));
+    } else {
+        // The plan comes later, or has scrolled away.
+        let (color, word) = if open.is_needed { (RED, "blocked") } else { (YELLOW, "warning") };
+        for reason in &open.reasons {
+            console.alarm(&layout.line(&format!("{color}{word}{RESET}: {}", one_line(reason))));
         }
     }
 
