@@ -49,9 +49,9 @@ pub(super) struct BudgetState {
     /// The error of the disruption controller if it cannot count the pods.
     failure: Option<String>,
     /// Why it can never be met.
-    never: Option<String>,
+    pub(super) never: Option<String>,
     /// Whether the disruption controller cannot count its pods. It then releases none.
-    is_uncounted: bool,
+    pub(super) is_uncounted: bool,
     /// The operator that manages it.
     manager: Option<&'static Operator>,
     /// The name of this operator, or of another one that owns it.
@@ -63,7 +63,7 @@ pub(super) struct BudgetState {
     /// Whether one of its pods has a controller.
     has_controller: bool,
     /// How many pods exist when none is missing.
-    expected: i32,
+    pub(super) expected: i32,
     /// How many pods must stay healthy.
     needed: i32,
     pub(super) healthy: i32,

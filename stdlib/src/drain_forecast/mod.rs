@@ -10,6 +10,7 @@
 mod application;
 mod batches;
 mod budget;
+mod budget_outlook;
 mod by_provider;
 mod changes;
 mod cluster;
@@ -51,6 +52,7 @@ use crate::scheduling::{balancers, budget_operators};
 use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
+pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};
 pub use self::by_provider::{Provider, Replacement};
 pub use self::cluster::Cluster;
 pub use self::dangers::{Danger, DangerKind};

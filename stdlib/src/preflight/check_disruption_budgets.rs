@@ -3,25 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::StreamExt;
-use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{Api, ListParams};
 
 use crate::checks::MOST_NAMED;
-use crate::drain_forecast::{self, for_the_run};
+use crate::drain_forecast::{self, BudgetOutlook, for_the_run, read_budgets};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
-use crate::health::is_left_out;
-use crate::scheduling::budget_operators::{self, Operator};
-use crate::scheduling::budgets::{expected, never, spare_one, sync_failure, uncounted, why_exhausted};
-use crate::scheduling::{may_take, selects};
+use crate::scheduling::budget_operators;
+use crate::scheduling::budgets::{expected, spare_one, why_exhausted};
 use crate::verb::*;
-use crate::workload::Workload;
 
-/// How many namespaces are read at the same time.
-const AT_ONCE: usize = 4;
+/// The hint for pods that fit on no other node.
+const ADD_NODE: &str = "add a node that can run them";
 
-/// What the check has found, besides its findings.
+/// What the check has found.
 #[derive(Default)]
 struct Report {
     findings: Findings,
@@ -42,31 +36,25 @@ struct SinglePods {
 /// Implements `check disruption budgets`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
-    let mut spaces: BTreeMap<String, Vec<PodDisruptionBudget>> = BTreeMap::new();
-    for budget in api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await? {
-        spaces.entry(budget.metadata.namespace.clone().unwrap_or_default()).or_default().push(budget);
-    }
-    let total: usize = spaces.values().map(Vec::len).sum();
-    if total == 0 {
+    let mut budgets = api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await?;
+    if budgets.is_empty() {
         return Ok("no disruption budgets".into());
     }
-    let nodes = api::nodes(&kube).await?;
-    let reads = spaces
-        .into_iter()
-        .map(|(namespace, budgets)| check_namespace(cx, kube.clone(), &nodes, namespace, budgets));
-    let mut results = futures::stream::iter(reads).buffered(AT_ONCE);
-    let mut findings = Findings::default();
-    let mut short = Vec::new();
-    let mut single = Vec::new();
-    while let Some(report) = results.next().await {
-        let report = report?;
-        findings.extend(report.findings);
-        short.extend(report.short);
-        single.extend(report.single);
+    budgets.sort_by(|a, b| a.metadata.namespace.cmp(&b.metadata.namespace));
+    let is_drained =
+        |node: &str| cx.inventory.is_chosen(node) && cx.inventory.excluded.iter().all(|name| name != node);
+    let outlooks = read_budgets(&cx.ports, &budgets, is_drained).await?;
+
+    let mut report = Report::default();
+    refuse_shared(&outlooks, &mut report.findings);
+    for outlook in outlooks {
+        judge_budget(outlook, &mut report);
     }
+    let Report { mut findings, short, single } = report;
     try_surge(cx, &kube, single, &mut findings).await?;
 
     // A warning is about pods that fit on no other node, a note about a budget that its operator lifts.
+    let total = budgets.len();
     let doubted = findings.warnings.len() + findings.notes.len();
     let met = match (total, total.saturating_sub(doubted)) {
         (1, 1) => "1 budget can be met".to_string(),
@@ -114,166 +102,59 @@ async fn try_surge(
     Ok(())
 }
 
-/// The hint for pods that fit on no other node.
-const ADD_NODE: &str = "add a node that can run them";
-
-/// The pods that a budget selects.
-#[derive(Clone, Default)]
-struct Pods {
-    count: i32,
-    /// Whether one of them is on a node that the user has not left out. The others stay where they are.
-    can_be_evicted: bool,
-    /// The controllers of the pods.
-    owners: BTreeSet<String>,
-    /// Whether one of the pods belongs to no Deployment.
-    has_other_kinds: bool,
-    /// The nodes from which a drain can evict them.
-    nodes: BTreeSet<String>,
-    /// How many of the pods no other node can run, by their current node.
-    homeless: BTreeMap<String, i32>,
-}
-
-impl Pods {
-    /// Returns why their budget never releases them, or `None` if it can.
-    fn kept_by(&self, budget: &PodDisruptionBudget) -> Option<String> {
-        let spec = budget.spec.as_ref()?;
-        let expected = Some(expected(budget)).filter(|expected| *expected > 0).unwrap_or(self.count);
-        uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).or_else(|| never(spec, expected))
+/// Adds a finding for each namespace in which several budgets select the same pod.
+fn refuse_shared(outlooks: &[BudgetOutlook<'_>], findings: &mut Findings) {
+    let mut shared: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for outlook in outlooks.iter().filter(|outlook| !outlook.shared.is_empty()) {
+        shared.entry(api::namespace(&outlook.budget.metadata)).or_default().extend(outlook.shared.clone());
     }
-
-    /// Says how their budget comes to release them.
-    fn advice(&self, budget: &PodDisruptionBudget) -> Advice {
-        let is_counted = |spec| uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).is_none();
-        spare_one(budget, expected(budget).max(self.count), budget.spec.as_ref().is_some_and(is_counted))
-    }
-}
-
-/// Compares the pods of a namespace with its budgets.
-async fn check_namespace(
-    cx: &Context,
-    kube: kube::Client,
-    nodes: &[Node],
-    namespace: String,
-    budgets: Vec<PodDisruptionBudget>,
-) -> Result<Report> {
-    let mut report = Report::default();
-    let Selection { pods, shared, siblings } = select_pods(cx, kube, nodes, &namespace, &budgets).await?;
-    if !shared.is_empty() {
-        let pods = first_of(&shared, MOST_NAMED);
+    for (namespace, pods) in shared {
+        let pods = first_of(&pods, MOST_NAMED);
         let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
-        let hint = "let one budget select a pod, not two";
-        report.findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
+        findings.refuse(SHARED_BUDGET.at(namespace, text).with_hint("let one budget select a pod, not two"));
     }
-    // A budget without pods on these nodes blocks nothing.
-    for (budget, pods) in budgets.iter().zip(&pods).filter(|(_, pods)| pods.can_be_evicted) {
-        let is_alone = pods.owners.iter().all(|owner| siblings.get(owner).is_none_or(|count| *count < 2));
-        judge_budget(budget, pods, is_alone, &mut report);
-    }
-    Ok(report)
 }
 
-/// What the budgets of a namespace select.
-struct Selection {
-    /// The pods of each budget.
-    pods: Vec<Pods>,
-    /// The pods with more than one budget, for a message.
-    shared: Vec<String>,
-    /// The number of pods of each controller.
-    siblings: BTreeMap<String, usize>,
-}
-
-/// Reads the pods of a namespace page by page, and counts them for their budgets.
-async fn select_pods(
-    cx: &Context,
-    kube: kube::Client,
-    nodes: &[Node],
-    namespace: &str,
-    budgets: &[PodDisruptionBudget],
-) -> Result<Selection> {
-    let mut pods = vec![Pods::default(); budgets.len()];
-    let mut shared = Vec::new();
-    let mut siblings: BTreeMap<String, usize> = BTreeMap::new();
-    let api = Api::<Pod>::namespaced(kube, namespace);
-    api::pages(&format!("list the pods of {namespace}"), &api, ListParams::default(), |pod: Pod| {
-        if !evictable(&pod) {
-            return;
-        }
-        let owner = api::controller(&pod.metadata).map(|owner| owner.uid.clone());
-        if let Some(owner) = &owner {
-            *siblings.entry(owner.clone()).or_default() += 1;
-        }
-        let is_selected = |selector| selects(selector, pod.metadata.labels.as_ref());
-        let has_pod = |budget: &usize| api::budget_selector(&budgets[*budget]).is_some_and(is_selected);
-        let claims: Vec<usize> = (0..budgets.len()).filter(has_pod).collect();
-        let here = api::node_name(&pod);
-        let stays = here.is_some_and(|node| !cx.inventory.is_chosen(node)) || is_left_out(cx, &pod);
-        let elsewhere = |node: &&Node| node.metadata.name.as_deref() != here;
-        let is_homeless =
-            !claims.is_empty() && !nodes.iter().filter(elsewhere).any(|node| may_take(node, &pod));
-        for claim in &claims {
-            let pods = &mut pods[*claim];
-            pods.count += 1;
-            pods.can_be_evicted |= !stays;
-            pods.owners.extend(owner.clone());
-            pods.has_other_kinds |= Workload::of(&pod.metadata).kind != "Deployment";
-            if !stays {
-                pods.nodes.extend(here.map(str::to_string));
-            }
-            if let Some(here) = here.filter(|_| is_homeless && !stays) {
-                *pods.homeless.entry(here.to_string()).or_default() += 1;
-            }
-        }
-        if claims.len() > 1 && !stays {
-            let names: Vec<&str> =
-                claims.iter().filter_map(|i| budgets[*i].metadata.name.as_deref()).collect();
-            shared.push(format!("pod {} ({})", api::full_name(&pod.metadata), names.join(", ")));
-        }
-    })
-    .await?;
-    Ok(Selection { pods, shared, siblings })
-}
-
-/// Adds the findings about one budget. `is_alone` means that no controller of its pods has a second one.
-fn judge_budget(budget: &PodDisruptionBudget, pods: &Pods, is_alone: bool, report: &mut Report) {
+/// Adds the findings about one budget.
+fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
     let Report { findings, short, single } = report;
+    let budget = outlook.budget;
     let name = api::full_name(&budget.metadata);
-    match (pods.kept_by(budget), budget_operators::of(budget)) {
-        (Some(why), Some(operator)) if !operator.lifts(is_alone) => {
+    let Some(why) = outlook.never else {
+        short.extend(exhausted(budget));
+        if let Some(text) = outlook.stuck {
+            report_stuck(budget, text, findings);
+        }
+        return;
+    };
+
+    match budget_operators::of(budget) {
+        Some(operator) if outlook.is_lifted => {
+            findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
+        }
+        Some(operator) => {
             let text = format!("budget {name} of {} {why}, and there is no other instance", operator.name);
             findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
         }
-        (Some(why), Some(operator)) => {
-            findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
-        }
-        (Some(why), None) => {
+        None => {
             let hint = match budget_operators::owner_of(budget) {
                 Some(owner) => format!("{owner} owns this budget; find out what it waits for").into(),
-                None => pods.advice(budget),
+                None => spare_one(budget, outlook.expected, outlook.is_counted),
             };
             let refusal = DISRUPTION_BUDGET.at(&name, format!("budget {name} {why}")).with_hint(hint);
-            if is_alone && !pods.has_other_kinds {
-                single.push(SinglePods { name, refusal, nodes: pods.nodes.clone() });
+            if outlook.has_single_pods {
+                single.push(SinglePods { name, refusal, nodes: outlook.nodes });
             } else {
                 findings.refuse(refusal);
             }
-        }
-        (None, operator) => {
-            short.extend(exhausted(budget));
-            report_stuck(budget, pods, operator, findings);
         }
     }
 }
 
 /// Reports a budget that blocks a drain only because its pods fit on no other node.
-fn report_stuck(
-    budget: &PodDisruptionBudget,
-    pods: &Pods,
-    operator: Option<&Operator>,
-    findings: &mut Findings,
-) {
+fn report_stuck(budget: &PodDisruptionBudget, text: String, findings: &mut Findings) {
     let name = api::full_name(&budget.metadata);
-    let Some(text) = stuck(budget, pods) else { return };
-    match (operator, budget_operators::owner_of(budget)) {
+    match (budget_operators::of(budget), budget_operators::owner_of(budget)) {
         (Some(operator), _) => findings.note(format!("budget {name}: {} {}", operator.name, operator.does)),
         (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
         (None, None) => {
@@ -281,27 +162,6 @@ fn report_stuck(
             findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(hint));
         }
     }
-}
-
-/// Returns a finding if a node cannot be drained: no other node can run some of its pods, and the
-/// budget does not allow that many to be missing.
-fn stuck(budget: &PodDisruptionBudget, pods: &Pods) -> Option<String> {
-    let status = budget.status.as_ref()?;
-    let needed = status.desired_healthy?;
-    let (node, homeless) = pods.homeless.iter().find(|(_, homeless)| pods.count - **homeless < needed)?;
-    let name = api::full_name(&budget.metadata);
-    let count = count(*homeless, "pod");
-    Some(format!(
-        "the drain of {node} cannot end: no other node can take {count} of budget {name}, which needs {needed} healthy of {}",
-        pods.count
-    ))
-}
-
-/// Returns whether a budget can block the eviction of a pod. A drain leaves DaemonSet pods and
-/// static pods on the node, and can always evict pods that have finished or are ending.
-pub(super) fn evictable(pod: &Pod) -> bool {
-    let is_ending = pod.metadata.deletion_timestamp.is_some();
-    !api::is_owned_by(pod, "DaemonSet") && !is_ending && !api::is_static(pod) && !api::is_finished(pod)
 }
 
 /// Returns a text about a budget with pods that currently allows no disruption.
@@ -323,6 +183,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::scheduling::selects;
     use crate::testing::{Cluster, context, named};
     use serde_json::{Value as Json, json};
 

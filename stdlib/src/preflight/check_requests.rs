@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 
 use crate::checks::MOST_NAMED;
-use crate::preflight::check_disruption_budgets::evictable;
 use crate::verb::*;
 use crate::workload::Workload;
 
@@ -33,6 +32,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let summary = format!("{} of {} that a drain moves have requests", total - lacking, count(total, "pod"));
     findings
         .conclude(summary, "set `resources.requests` of their containers, or add a LimitRange with defaults")
+}
+
+/// Returns whether a drain moves a pod. It leaves DaemonSet pods and static pods on the node, and nothing replaces pods that have
+/// finished or are ending.
+fn evictable(pod: &Pod) -> bool {
+    let is_ending = pod.metadata.deletion_timestamp.is_some();
+    !api::is_owned_by(pod, "DaemonSet") && !is_ending && !api::is_static(pod) && !api::is_finished(pod)
 }
 
 /// Returns whether CPU and memory are requested, by the pod as a whole or by each of its containers.
