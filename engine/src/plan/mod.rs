@@ -8,6 +8,7 @@
 //! finished plan.
 
 mod attachments;
+mod batches;
 mod branch;
 mod build;
 mod digest;
@@ -52,6 +53,7 @@ use crate::claim::Claim;
 use crate::problem::Accepted;
 
 pub use self::attachments::{AttachedBlock, Attachment, IdleLine, OwnValue, own_values};
+pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
 pub use self::build::{USUAL_ADVICE, build, durations, unmatched_attachments};

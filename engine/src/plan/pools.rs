@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
+use super::batches::size_after;
 use super::{Gate, Lanes, Plan, ScopeId};
 
 /// The limits of an `each` for its pools, and for the order of its lanes.
@@ -41,14 +42,8 @@ impl Group {
     }
 
     /// Returns how many lanes may be open at once after some have succeeded.
-    pub(crate) fn batch_after(&self, mut succeeded: usize) -> usize {
-        for size in &self.batches {
-            match succeeded.checked_sub(*size) {
-                Some(rest) => succeeded = rest,
-                None => return *size,
-            }
-        }
-        self.batches.last().copied().unwrap_or(1)
+    pub(crate) fn batch_after(&self, succeeded: usize) -> usize {
+        self.batches.get(size_after(&self.batches, succeeded)).copied().unwrap_or(1)
     }
 }
 

@@ -1,9 +1,7 @@
 //! `check evictions` and `check drains`: find what stops or blocks the drains of an upgrade, for a playbook that has no such
 //! drains, or that decides about them only during the run.
 
-use std::collections::BTreeMap;
-
-use dsl::value::{Batch, BatchSize};
+use dsl::value::Batch;
 use engine::plan;
 use futures::{StreamExt, TryStreamExt};
 use indexmap::{IndexMap, IndexSet};
@@ -86,7 +84,7 @@ fn turns(cx: &Context) -> Vec<Turn> {
         _ => &[],
     };
     let groups =
-        control_plane.into_iter().map(|node| vec![node]).chain(batches(&cx.inventory, workers, sizes));
+        control_plane.into_iter().map(|node| vec![node]).chain(plan::batches(&cx.inventory, workers, sizes));
     let mut turns = Vec::new();
     for (number, nodes) in (0..).zip(groups) {
         let turn = |node: &Node, at, drain| Turn { at, node: node.name.clone(), drain, is_new: false };
@@ -95,35 +93,6 @@ fn turns(cx: &Context) -> Vec<Turn> {
         turns.extend(nodes.iter().map(|node| turn(node, start + OUT_OF_SERVICE, None)));
     }
     turns
-}
-
-/// Divides the workers into batches. A batch counts inside each pool too, and never has a whole pool.
-fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[BatchSize]) -> Vec<Vec<&'n Node>> {
-    let mut pools: BTreeMap<String, usize> = BTreeMap::new();
-    let all = inventory.nodes.values().filter(|node| node.is_worker());
-    all.for_each(|node| *pools.entry(node.batch_pool()).or_default() += 1);
-    let total = workers.len();
-    let last = sizes.last().copied().unwrap_or(BatchSize::Count(1));
-    let mut sizes = [BatchSize::Count(1)].into_iter().chain(sizes.iter().copied());
-    let mut batches = Vec::new();
-    while !workers.is_empty() {
-        let size = sizes.next().unwrap_or(last);
-        let mut batch = Vec::new();
-        let limit = |nodes: usize| size.of(nodes).min(nodes - 1).max(1);
-        let mut room: BTreeMap<String, usize> =
-            pools.iter().map(|(name, nodes)| (name.clone(), limit(*nodes))).collect();
-        workers.retain(|node| {
-            if batch.len() == size.of(total) {
-                return true;
-            }
-            let Some(room) = room.get_mut(&node.batch_pool()).filter(|room| **room > 0) else { return true };
-            *room -= 1;
-            batch.push(*node);
-            false
-        });
-        batches.push(batch);
-    }
-    batches
 }
 
 /// Returns the drain of a node. It may evict all pods, because `check evictions` reports the others.

@@ -56,6 +56,8 @@ fn a_batch_that_stops_an_application_blocks_the_preflight() {
     let options = "--sim c.toml --set target=v1.34.4 --set health=warn --set batch=";
     kup.run("plan std/preflight --sim c.toml --set target=v1.34.4 --set batch=3").exits(0);
     both_find(&kup, &format!("{options}3"), "not ready", "[batch-too-large@default/db]");
+    // The canary is the first batch, so the last two nodes of the pool go together.
+    both_find(&kup, &format!("{options}1,1,3"), "not ready", "[batch-too-large@default/db]");
     kup.run(&format!("plan std/preflight {options}1")).exits(0);
 }
 

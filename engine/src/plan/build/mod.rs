@@ -597,7 +597,7 @@ impl<'p> Cluster<'p> {
             read: RefCell::default(),
             has_read_host_facts: Cell::default(),
             inventory,
-            pool_sizes: pools::sizes(inventory),
+            pool_sizes: super::batches::pool_sizes(inventory),
             sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
                 .map(|set| (set, Value::Nodes(inventory.set(set)))),
         }

@@ -1,6 +1,6 @@
 //! Gives an `each` the limits for its pools, and those that follow from attachments.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 use dsl::law::Law;
 use dsl::value::BatchSize;
@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use super::Draft;
 use super::policies::Policies;
-use crate::inventory::Inventory;
+use crate::plan::batches::{batch_of_pool, most_of_pool};
 use crate::plan::{Gate, Group, Lanes, Pool, ScopeId, ScopeKind};
 
 /// The lanes of an `each` to which attachments give their own pace.
@@ -31,15 +31,6 @@ impl OwnPace {
     pub(super) fn add_canary(&mut self, lane: ScopeId, attachment: usize) {
         self.canaries.entry(attachment).or_default().push(lane);
     }
-}
-
-/// Returns the number of workers in each pool of the cluster.
-pub(super) fn sizes(inventory: &Inventory) -> HashMap<String, usize> {
-    let mut sizes = HashMap::new();
-    for node in inventory.nodes.values().filter(|node| node.is_worker()) {
-        *sizes.entry(node.batch_pool()).or_default() += 1;
-    }
-    sizes
 }
 
 impl<'p> Draft<'p> {
@@ -71,7 +62,7 @@ impl<'p> Draft<'p> {
         if self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget) {
             let mut pools = self.pools(&each, batch).unwrap_or_default();
             for pool in &mut pools {
-                let most = self.most_of_pool(&pool.name, &pool.lanes);
+                let most = most_of_pool(self.pool_size(&pool.name, &pool.lanes));
                 groups.extend(make_room(&pool.lanes, &mut pool.batches, &with_own_batch, most));
             }
             if pools.iter().any(|pool| pool.limits(&each)) {
@@ -100,18 +91,15 @@ impl<'p> Draft<'p> {
             by_name.entry(node.batch_pool()).or_default().push(*lane);
         }
         let pool = |(name, lanes): (String, Vec<ScopeId>)| {
-            let nodes = self.cluster.pool_sizes.get(&name).copied().unwrap_or(lanes.len());
-            let most = self.most_of_pool(&name, &lanes);
-            let batches = batch.iter().map(|size| size.of(nodes).min(most)).collect();
+            let nodes = self.pool_size(&name, &lanes);
+            let batches = batch.iter().map(|size| batch_of_pool(*size, nodes)).collect();
             Pool { name, lanes, batches }
         };
         Some(by_name.into_iter().map(pool).collect())
     }
 
-    /// Returns how many nodes of a pool may be out of service whatever its batch is. One stays for its pods.
-    fn most_of_pool(&self, name: &str, lanes: &[ScopeId]) -> usize {
-        let nodes = self.cluster.pool_sizes.get(name).copied().unwrap_or(lanes.len());
-        (nodes - 1).max(1)
+    fn pool_size(&self, name: &str, lanes: &[ScopeId]) -> usize {
+        self.cluster.pool_sizes.get(name).copied().unwrap_or(lanes.len())
     }
 
     /// Returns whether the lanes have different windows, and may pass each other. Servers keep their order, and so do lanes that
