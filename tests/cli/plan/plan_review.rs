@@ -1,4 +1,4 @@
-//! The plan on one screen, and the one forecast that all views show.
+//! The details of a plan, and the one forecast that all views show.
 
 use expect_test::expect;
 

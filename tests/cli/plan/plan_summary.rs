@@ -1,4 +1,4 @@
-//! The plan at a terminal: one screen with its question, whatever the size of the cluster.
+//! The plan at a terminal: a summary that does not grow with the number of nodes or applications.
 
 use crate::support::Kup;
 use crate::support::terminal::Terminal;
@@ -20,14 +20,12 @@ fn shape(control_plane: usize, workers: usize, applications: usize) -> String {
     text
 }
 
-/// Waits for the question, and checks that all rows are on the screen and whole. Returns the screen.
+/// Waits for the question, and checks that all rows are whole. Returns them.
 #[track_caller]
-fn one_screen(terminal: &Terminal<'_>) -> String {
-    let screen = terminal.shows(QUESTION);
-    // One more row has the command.
-    assert!(terminal.rows().len() < 24, "{}", terminal.rows().join("\n"));
+fn before_question(terminal: &Terminal<'_>) -> String {
+    terminal.shows(QUESTION);
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
-    screen
+    terminal.scrolled()
 }
 
 #[test]
@@ -39,15 +37,15 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
     }
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
-    let screen = one_screen(&terminal);
-    assert!(terminal.rows().len() <= 17, "{screen}");
+    let screen = before_question(&terminal);
+    assert!(terminal.rows().len() <= 18, "{screen}");
     for piece in [
         "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
         "  backup         etcd snapshot into ./snapshots\n",
         "  control plane  cp1, cp2, cp3: one at a time ",
         "  workers        5 nodes: w1 first, then one at a time ",
         " passed\nImpact    no application stops; 5 run with fewer pods for a while\nExtras    kup moves ",
-        "\nDuration  about ",
+        "starts test pods\nDuration  about ",
         "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1\n",
     ] {
         assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
@@ -63,8 +61,9 @@ fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
     ] {
         let line = format!("kup upgrade v1.37 --sim {file} --set emptydir=delete");
         let Some(terminal) = Terminal::open(&kup, (80, 24), &line) else { return };
-        let screen = one_screen(&terminal);
+        let screen = before_question(&terminal);
         assert!(screen.contains(stop) && screen.contains(&format!("{lose} lose emptyDir data")), "{screen}");
+        assert!(!screen.contains("service-45"), "{screen}");
     }
 }
 
@@ -73,10 +72,9 @@ fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
     let kup = Kup::new().with("2.toml", shape(1, 1, 3));
     let line = "kup upgrade v1.37 --sim 2.toml --set emptydir=delete";
     let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
-    let screen = terminal.shows(QUESTION);
+    let screen = before_question(&terminal);
     assert!(screen.contains("1 worker, v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
-    assert!(screen.contains("or tell their owners\nImpact "), "the worst warning must be whole:\n{screen}");
-    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+    assert!(screen.contains("or tell their owners\n"), "a warning must be whole:\n{screen}");
 }
 
 #[test]
@@ -84,7 +82,7 @@ fn the_summary_works_without_utf8_and_the_answer_d_shows_the_details() {
     let kup = Kup::new();
     let line = "LC_ALL=C kup upgrade v1.37 --sim 1+2@v1.35.12";
     let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
-    let screen = one_screen(&terminal);
+    let screen = before_question(&terminal);
     assert!(screen.is_ascii() && screen.contains("v1.35.12 -> v1.37."), "{screen}");
     assert!(screen.contains("\n  v1.36.") && screen.contains("\n          ! "), "{screen}");
 
@@ -127,6 +125,6 @@ fn a_rollback_shows_what_it_undoes_before_it_asks() {
     kup.run("run cordon.kup --sim 1+2@v1.36.8 --yes").exits(3);
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup rollback") else { return };
-    let screen = one_screen(&terminal);
+    let screen = before_question(&terminal);
     assert!(screen.contains("The rollback undoes 2 steps:\n\n  w2, w1  cordon\n"), "{screen}");
 }
