@@ -30,7 +30,7 @@ CLUSTERS = {
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     "audit-policy": {"WORKERS": ""},
     **{row: {"LAYOUT": "calico", "CPS": "cp1"} for row in ["calico-upgrade", "calico-reboot", "blocked-vxlan", "bad-calico"]},
-    **{row: {"CPS": "cp1", "WORKERS": "w1"} for row in ["ubuntu-runtime", "own-repository"]},
+    **{row: {"CPS": "cp1", "WORKERS": "w1"} for row in ["ubuntu-runtime", "own-repository", "logs"]},
     **{row: {"CPS": "cp1", "WORKERS": ""} for row in ["private-registry", "single-node-runtime", "bad-single-node", "old-proxy"]},
     **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu", "runbook", "hidden-faults", "pull-ahead"]},
 }

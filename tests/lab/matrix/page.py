@@ -34,6 +34,7 @@ WAYS_OUT = {
     "begun-by-hand": ("A person has interrupted `kubeadm upgrade apply`.", "`kup upgrade` finishes the upgrade."),
     "downgraded-by-hand": ("During `kup pause`, a finished worker is downgraded by hand.", "A repeated command leaves the run paused. `kup resume` upgrades the worker again."),
     "old-proxy": ("A person has upgraded all but kube-proxy.", "`kup upgrade` upgrades it, and drains no node."),
+    "logs": ("kup is killed during kubeadm. Then kubeadm and the kubelet fail on a worker.", "`kup logs` has kubeadm's whole output, and both causes."),
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
     "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),
