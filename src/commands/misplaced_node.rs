@@ -127,7 +127,7 @@ impl RunArgument {
         }
 
         if has_node(saved.plan(), node) {
-            hints.push(format!("for the state of {node}: `kup why {quoted}`"));
+            hints.push(format!("`kup why {quoted}` shows its state, and `kup logs {quoted}` its commands"));
         }
         hints
     }

@@ -32,7 +32,7 @@ fn a_rollback_of_a_node_leads_to_the_option() {
 fn the_other_commands_lead_to_their_form_for_a_node() {
     let kup = paused();
     for command in ["status", "show", "report", "watch", "pause", "approve", "takeover", "abort --why late"] {
-        refused(&kup, &format!("{command} w1")).says("omit `w1`").says("`kup why w1`");
+        refused(&kup, &format!("{command} w1")).says("omit `w1`").says("`kup why w1`").says("`kup logs w1`");
     }
 
     refused(&kup, "retry restart-kubelet w1").says("`kup retry w1/restart-kubelet`");
