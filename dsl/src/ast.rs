@@ -172,7 +172,7 @@ pub(crate) enum TaskBody {
 pub(crate) enum Clause {
     /// `reads`, `changes node`, `disrupts node`, `decides`
     Effect(Span, Option<Span>),
-    /// `needs`, `ensures`, `follows` or `ends`, with the claims.
+    /// `needs`, `ensures`, `follows` or `ends`, with the claims. The roles after `argument` have the same form.
     Claims(Span, Vec<Claim>),
     /// `gives { count: number }`, with the span of the keyword.
     Gives(Span, Type),
@@ -180,7 +180,7 @@ pub(crate) enum Clause {
     Flag(Span),
     /// `undo ... if ...`
     Undo(Undo, Option<Expr>),
-    /// `kind`, `takes`, `rights`, `root`, `note` or `source`, with its values.
+    /// `kind`, `property`, `takes`, `rights`, `root`, `note` or `source`, with its values.
     Detail(Span, Vec<Expr>),
     /// `timeout` or `retry`
     Policy(Policy),

@@ -3,13 +3,16 @@
 
 mod attachment;
 mod expr;
+mod traits;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::attachment::{Attachment, Point, Records};
 pub use self::expr::{Expr, ExprKind, Func, Read, Set};
+pub use self::traits::{Property, Role, Traits};
 pub use crate::ast::Op;
 use crate::law::Law;
 use crate::span::Span;
@@ -51,6 +54,14 @@ pub const RUN_SETTINGS: [&str; 6] = ["health", "recovery_timeout", "gates", "url
 
 /// The setting that disables kup's own steps.
 pub const TURN_OFF: &str = "turn_off";
+
+/// The parameter of any task that names the host of a step, which can be `local`.
+pub const HOST_PARAM: &str = "on";
+
+/// Returns whether a parameter with this name is the node on which a step works. This rule holds for every task.
+pub fn is_node_param(name: &str) -> bool {
+    name == "node" || name == HOST_PARAM
+}
 
 /// The index of a task in [`Program::tasks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -187,6 +198,8 @@ pub struct Header {
     pub policy: Policy,
     /// The special role of the verb for the planner and the laws, if it has one.
     pub kind: Kind,
+    /// The roles of its arguments, and its properties. All steps with the verb share them.
+    pub traits: Arc<Traits>,
     /// The usual duration of a step, in milliseconds.
     pub takes: Option<u64>,
     /// The usual duration on a control plane node, if it is a different one.
@@ -214,7 +227,7 @@ pub enum Kind {
     Command,
     /// Runs a command of the user that only reads.
     Query,
-    /// Writes the file in its argument `path`.
+    /// Writes a file of the user.
     File,
     /// Sets up packages or a service that the user has chosen.
     Setup,
@@ -226,7 +239,7 @@ pub enum Kind {
     Restore,
     /// Evicts the pods of its node.
     Drain,
-    /// Waits for the duration in its argument `time`.
+    /// Waits for a fixed time.
     Soak,
     /// Waits until something is healthy. It runs even if nothing that it follows has changed.
     Wait,
@@ -537,8 +550,7 @@ impl Task {
 
     /// Returns whether the first argument is a command line of the user.
     pub(crate) fn has_command_line(&self) -> bool {
-        matches!(self.header.kind, Kind::Command | Kind::Query)
-            && self.params.first().is_some_and(|param| param.name == "line")
+        self.params.first().is_some_and(|first| self.header.traits.param(Role::Command) == Some(&first.name))
     }
 }
 

@@ -50,14 +50,14 @@ module.exports = grammar({
       seq("native", "task", field("name", $.verb), optional($.params), repeat(seq($._clause_begin, $._clause))),
     _clause: ($) => choice($.effect, $.claims, $.gives, $.flag, $.undo_clause, $.timeout, $.retry, $.detail),
     effect: ($) => seq(choice("reads", "changes", "disrupts", "decides"), optional($.word)),
-    claims: ($) => seq(choice("needs", "ensures", "follows", "ends"), commas($.claim)),
+    claims: ($) => seq(choice("needs", "ensures", "follows", "ends", "argument"), commas($.claim)),
     claim: ($) => seq(field("fact", $.word), "(", commas($.word), ")", optional($.condition)),
     gives: ($) => seq("gives", $.type),
     condition: ($) => seq("if", $._expression),
     flag: (_) => choice("prepares", "preflight", "long"),
     detail: ($) =>
       seq(
-        choice("kind", "takes", "rights", "root", "note", "source"),
+        choice("kind", "property", "takes", "rights", "root", "note", "source"),
         choice(commas($.string), seq($.quantity, optional(seq("on", $.word))), $.word),
       ),
     undo_clause: ($) => seq("undo", choice("itself", seq("none", optional($.string)), $._head), optional($.condition)),

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
@@ -241,7 +241,7 @@ impl crate::plan::Step {
 
     /// Returns whether the step is a test that `turn_off` leaves out.
     pub fn is_turned_off(&self) -> bool {
-        self.kind == Kind::NodeTest && self.args.get("tests") == Some(&Value::Bool(false))
+        self.kind == Kind::NodeTest && self.arg(Role::Tests) == Some(&Value::Bool(false))
     }
 
     /// Returns the node that the step changes, unless it only downloads, or returns the node to service.

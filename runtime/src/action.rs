@@ -22,6 +22,9 @@ use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId};
 use engine::problem::{Failure, Note, Reason};
 
+/// The arguments of a step by parameter.
+pub type Arguments = IndexMap<String, Value>;
+
 /// A verb implemented in Rust. Its types, effect and claims are declared in its header, which is written in kup.
 #[async_trait]
 pub trait Action: Send + Sync {
@@ -35,6 +38,12 @@ pub trait Action: Send + Sync {
     /// The hash of a plan covers their content.
     fn local_sources(&self) -> &'static [&'static str] {
         &[]
+    }
+
+    /// Returns whether a step with these arguments needs ssh: it runs something on a node, or reads facts that kup only gets
+    /// there. If no step of a plan does, kup does not log in. Steps with `on=local` are not asked.
+    fn needs_ssh(&self, _args: &Arguments, _inventory: &Inventory) -> bool {
+        true
     }
 
     /// Finds out whether the work is already done, without changing anything. It is called when the plan is
@@ -127,7 +136,7 @@ pub struct Context {
     /// The node that the step works on, if any.
     pub node: Option<Arc<Node>>,
     /// The arguments by parameter.
-    pub args: Arc<IndexMap<String, Value>>,
+    pub args: Arc<Arguments>,
     /// How long an attempt may take.
     pub timeout: Duration,
     /// Whether it must run detached on its node.

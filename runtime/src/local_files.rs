@@ -12,15 +12,13 @@ use engine::hash::Sha256;
 use engine::local_path;
 use engine::plan::{LocalFiles, Plan, Step};
 use engine::problem::Failure;
-use indexmap::IndexMap;
 
 use crate::action::Actions;
+use crate::action::Arguments;
 use crate::file;
 
 /// The maximum size of a written file in bytes. kup holds it in memory for each node.
 pub const MAX_SIZE: usize = 64 << 20;
-
-type Arguments = IndexMap<String, Value>;
 
 /// Returns the hashes of the files that a plan reads. A missing file has none, because an earlier step may write it.
 pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTreeMap<String, String> {

@@ -1,10 +1,12 @@
 //! Checks tasks. Names and parameters are declared first, so that every task can call every other task.
 //! Headers and bodies follow.
 
+use std::sync::Arc;
+
 use crate::ast;
 use crate::lexer::plain_line_ends;
 use crate::messages::Problem;
-use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, TaskParam, UndoClass};
+use crate::program::{Claim, Effect, Expr, ExprKind, Header, Role, Task, TaskBody, TaskParam, UndoClass};
 use crate::quantity::quantity;
 use crate::scope::Scope;
 use crate::span::Span;
@@ -13,6 +15,9 @@ use crate::vocabulary::{KEYWORDS, RESERVED, variant};
 
 use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, Progress, Verbs, cycles};
+
+/// The clause that gives roles to parameters.
+const ARGUMENT: &str = "argument";
 
 /// The verbs that are always in scope since kup 0.6.0 or later. A module from before can have a task with such a name, which then wins.
 const NEWER_VERBS: [&str; 11] = [
@@ -304,12 +309,45 @@ impl<'a> Checker<'a> {
             } else if let ast::Clause::Detail(word, values) = clause
                 && self.detail(&mut header, self.text(*word), values).is_none()
             {
-                let word = self.text(*word);
-                let doc = KEYWORDS.doc(word).unwrap_or_default();
-                self.report(Problem::InvalidClause { word, doc }, ast::span_of(values));
+                self.invalid_clause(*word, ast::span_of(values));
+            } else if let ast::Clause::Claims(word, roles) = clause
+                && self.text(*word) == ARGUMENT
+            {
+                for role in roles {
+                    match self.roles(id, role) {
+                        Ok(roles) => Arc::make_mut(&mut header.traits).roles.extend(roles),
+                        Err(span) => self.invalid_clause(*word, span),
+                    }
+                }
             }
         }
         header
+    }
+
+    fn invalid_clause(&mut self, word: Span, values: Span) {
+        let word = self.text(word);
+        let doc = KEYWORDS.doc(word).unwrap_or_default();
+        self.report(Problem::InvalidClause { word, doc }, values);
+    }
+
+    /// Returns the parameters in `role(a, b)`, each with this role, or the position of the error.
+    fn roles(&self, id: usize, written: &ast::Claim) -> Result<Vec<(Role, String)>, Span> {
+        let role: Role = variant(self.text(written.fact)).ok_or(written.fact)?;
+        if written.of.is_empty() || written.when.is_some() {
+            return Err(written.fact);
+        }
+
+        let task = &self.tasks[id];
+        let mut roles = Vec::new();
+        for name in &written.of {
+            let slot = task.slot_of(self.text(*name)).ok_or(*name)?;
+            let param = &task.params[slot];
+            if !role.accepts(&param.ty) {
+                return Err(*name);
+            }
+            roles.push((role, param.name.clone()));
+        }
+        Ok(roles)
     }
 
     /// Returns the effect that a task declares, such as `changes node`. Reports it if it is missing, unknown or repeated.
@@ -349,6 +387,7 @@ impl<'a> Checker<'a> {
         let texts = || values.iter().map(ast::Expr::literal_text).collect::<Option<Vec<_>>>();
         match word {
             "kind" => header.kind = variant(first)?,
+            "property" => Arc::make_mut(&mut header.traits).properties.push(variant(first)?),
             "takes" => {
                 let Ok(Value::Duration(time)) = quantity(first) else { return None };
                 match values.get(1).map(|nodes| self.text(nodes.span)) {
@@ -376,6 +415,7 @@ impl<'a> Checker<'a> {
             match clause {
                 // These were checked when the task was declared.
                 ast::Clause::Effect(..) | ast::Clause::Gives(..) | ast::Clause::Detail(..) => {}
+                ast::Clause::Claims(word, _) if self.text(*word) == ARGUMENT => {}
                 ast::Clause::Flag(span) => match self.text(*span) {
                     "prepares" => header.prepares = true,
                     "preflight" => header.preflight = true,

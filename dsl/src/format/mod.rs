@@ -127,7 +127,7 @@ fn item_lines<'t>(layout: &mut Layout<'t>, line: &Line<'t>, entries: &[Entry<'t>
 }
 
 /// The clauses whose values can continue on the next line.
-const LISTS: [&str; 7] = ["needs", "ensures", "follows", "ends", "rights", "root", "source"];
+const LISTS: [&str; 8] = ["needs", "ensures", "follows", "ends", "argument", "rights", "root", "source"];
 
 /// The keyword of the items that are aligned in columns.
 const PARAM: &str = "param";

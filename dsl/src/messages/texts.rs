@@ -47,8 +47,8 @@ impl Problem<'_> {
                 .label("not a clause of a native task")
                 .hint(
                     "the clauses are reads, changes, disrupts, decides, needs, ensures, follows, \
-                     ends, gives, prepares, preflight, undo, long, timeout, retry, kind, takes, \
-                     rights, root, note and source",
+                     ends, gives, prepares, preflight, undo, long, timeout, retry, kind, argument, \
+                     property, takes, rights, root, note and source",
                 ),
             Problem::InvalidClause { word, doc } => {
                 error(code::K0106, format!("`{word}` does not accept this"))

@@ -213,7 +213,7 @@ fn completion_at_the_top_level_proposes_items_and_their_parts() {
     expect!["true, false, contains"].assert_eq(&completions("param x: bool = ¦"));
     expect!["after"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b ¦"));
     expect!["a, start"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b after ¦"));
-    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, retry for `pre`, kind for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
+    expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, retry for `pre`, kind for `pre`, argument for `pre`, property for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("task x (node: ¦"));
     expect!["needs, ensures, ends"].assert_eq(&completions("task x (node: node) ¦"));
@@ -279,6 +279,7 @@ fn hover_describes_a_word() {
               undo     itself
               timeout  5m
               retry    3 backoff 5s..1m
+              argument downgrade(down)
               takes    0s
               rights   none
               root     "/usr/lib/apt/apt-helper", "apt-cache", "apt-get", "dnf", "mkdir", "rm", "rpm", "zypper"
@@ -436,9 +437,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:277:13 `install`
+            std/node:281:13 `install`
             - test.kup:4:46 `install`
-            - std/node:277:13 `install`"#]],
+            - std/node:281:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

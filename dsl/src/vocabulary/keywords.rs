@@ -39,6 +39,8 @@ pub(crate) const CLAUSES: &[&str] = &[
     "timeout",
     "retry",
     "kind",
+    "argument",
+    "property",
     "takes",
     "rights",
     "root",
@@ -160,6 +162,16 @@ pub(crate) static KEYWORDS: Table = Table(&[
         "kind",
         "the role of the verb: restart, command, query, file, setup, condition, object, restore, drain, soak, wait, \
          drain_check, recovery, node_test, attachment_begin, attachment_end or release",
+    ),
+    (
+        "argument",
+        "the role of a parameter, whose type must fit: `argument command(line), guard(unless)`. \
+         `kup doc language` lists the roles",
+    ),
+    (
+        "property",
+        "a fact that checks and forecasts need: restarts_runtime, changes_packages, configures_kubelet, \
+         writes_static_pods, installs_addon, awaits_workloads or awaits_pods",
     ),
     ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),
     (

@@ -35,7 +35,7 @@
   "each" "in" "order" "by" "last" "if" "else" "when" "parallel" "let"
   "timeout" "retry" "backoff" "undo" "name" "allow" "hosts" "approve" "window" "before"
   "reads" "changes" "disrupts" "decides" "needs" "ensures" "follows" "ends" "gives" "prepares" "preflight" "itself" "none"
-  "kind" "takes" "rights" "root" "note" "source"
+  "kind" "argument" "property" "takes" "rights" "root" "note" "source"
   "sim" "seed" "fault" "set" "expect" "plan" "failure" "no"
   "done" "paused" "undone" "failed" "refused" "ran" "skipped"
 ] @keyword

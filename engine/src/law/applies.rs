@@ -3,7 +3,9 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{Block, Effect, ExprKind, Kind, OnFailure, Program, Step, Stmt, Task, TaskBody};
+use dsl::program::{
+    Block, Effect, ExprKind, Kind, OnFailure, Program, Role, Step, Stmt, Task, TaskBody, is_node_param,
+};
 use dsl::value::{LOCAL, Value};
 
 use super::{Law, MANIFESTS};
@@ -52,14 +54,15 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
 
 /// Returns whether a call can write the manifest of a static pod.
 fn may_write_manifest(task: &Task, call: &Step) -> bool {
-    let mut paths = task.params.iter().zip(&call.args).filter(|(param, _)| param.name == "path");
+    let file = task.header.traits.param(Role::File);
+    let mut paths = task.params.iter().zip(&call.args).filter(|(param, _)| Some(param.name.as_str()) == file);
     let is_other = |path: &ExprKind| matches!(path, ExprKind::Literal(Value::Text(path)) if !path.starts_with(MANIFESTS));
     task.header.kind == Kind::File && !paths.all(|(_, path)| is_other(&path.kind))
 }
 
 /// Returns whether a call certainly works on the local host, and not on a node.
 fn is_local(task: &Task, call: &Step) -> bool {
-    let mut nodes = task.params.iter().zip(&call.args).filter(|(p, _)| p.name == "node" || p.name == "on");
+    let mut nodes = task.params.iter().zip(&call.args).filter(|(param, _)| is_node_param(&param.name));
     // A script can also read the node around it.
     !matches!(task.body, TaskBody::Script(_))
         && nodes.all(|(_, arg)| matches!(&arg.kind, ExprKind::Literal(Value::Node(name)) if name == LOCAL))

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, Kind, Role};
 use dsl::value::Value;
 
 use super::facts::{Fact, Facts};
@@ -253,7 +253,7 @@ fn still_runs(plan: &Plan, earlier: &[&Fact<'_>], node: &str, pod: &str) -> bool
 }
 
 fn names_pod(step: &Step, pod: &str) -> bool {
-    let Some(Value::List(pods)) = step.args.get("pods") else { return false };
+    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return false };
     pods.iter().any(|one| one.to_string() == pod)
 }
 

@@ -25,6 +25,7 @@ mod placeholders;
 mod pools;
 mod question;
 mod repeated;
+pub(crate) mod roles;
 mod scope;
 mod serialize;
 pub mod service;

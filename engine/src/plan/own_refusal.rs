@@ -1,11 +1,10 @@
 //! An `emptydir=refuse` that the user has written is stronger than an accepted loss of data. The default is not.
 
-use dsl::value::Value;
+use dsl::program::Role;
 
 use super::{Plan, Step};
 use crate::problem::Accepted;
 
-pub(super) const SETTING: &str = "emptydir";
 pub(super) const REFUSE: &str = "refuse";
 
 /// The kind of the finding with which a user accepts the loss.
@@ -23,18 +22,23 @@ impl Plan {
     }
 
     fn keeps_emptydirs(&self, step: &Step) -> bool {
-        // The undo of a step can be a drain.
-        let mut calls = std::iter::once(&step.args).chain(step.undo.steps().iter().map(|undo| &undo.args));
-        if !calls.any(|args| args.get(SETTING).and_then(Value::as_text) == Some(REFUSE)) {
-            return false;
-        }
-        if self.is_set(SETTING) {
+        let Some(setting) = refusing_setting(step) else { return false };
+        if self.is_set(setting) {
             return true;
         }
 
         let Some(node) = &step.node else { return false };
         let mut attached = self.attachments.iter().flat_map(|attachment| &attachment.values);
-        attached.any(|value| value.text == format!("{SETTING}={REFUSE}") && value.subjects.contains(node))
+        attached.any(|value| value.text == format!("{setting}={REFUSE}") && value.subjects.contains(node))
             || self.refusing_drains.iter().any(|id| self.step(*id).node == step.node)
     }
+}
+
+/// Returns the setting for emptyDirs, if a step refuses to delete them. The undo of a step can be a drain too.
+pub(super) fn refusing_setting(step: &Step) -> Option<&str> {
+    if step.text_arg(Role::Emptydir) == Some(REFUSE) {
+        return step.traits.param(Role::Emptydir);
+    }
+    let drain = step.undo.steps().iter().find(|undo| undo.text_arg(Role::Emptydir) == Some(REFUSE))?;
+    drain.traits.param(Role::Emptydir)
 }

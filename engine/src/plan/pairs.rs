@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -157,11 +157,12 @@ fn after(sorted: &[StepId], id: StepId) -> &[StepId] {
 }
 
 fn target(step: &Step) -> Option<Key<'_>> {
-    if !step.args.contains_key("running") && !step.args.contains_key("key") {
+    if step.arg(Role::Running).is_none() && step.arg(Role::Key).is_none() {
         return None;
     }
     Some(Key::Target(
-        ["name", "key", "of", "namespace"].map(|name| step.args.get(name).map(Value::to_string)),
+        [Role::Service, Role::Key, Role::Object, Role::Namespace]
+            .map(|role| step.arg(role).map(Value::to_string)),
     ))
 }
 

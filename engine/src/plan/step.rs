@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dsl::law::Law;
-use dsl::program::{Effect, Expr, Kind, Retry};
+use dsl::program::{Effect, Expr, Kind, Retry, Role, Traits};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
@@ -24,6 +24,9 @@ pub struct Step {
     /// The special role of the verb, if it has one. The hash of the plan does not contain it.
     #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
     pub kind: Kind,
+    /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
+    #[serde(default, skip_serializing_if = "Traits::is_empty")]
+    pub traits: Arc<Traits>,
     /// The step for display, for example `kubeadm upgrade apply to=v1.34.2`, or the text of its `name`.
     pub text: String,
     /// The node that the step works on, if any.
@@ -153,15 +156,12 @@ impl Step {
 
     /// Returns the namespace and the object that the step changes instead of its Node, if they are known before the run.
     pub(crate) fn named_object(&self) -> Option<String> {
-        Some(format!("{}/{}", self.args.get("namespace")?, self.args.get("of")?.as_text()?))
+        Some(format!("{}/{}", self.arg(Role::Namespace)?, self.text_arg(Role::Object)?))
     }
 
     /// Returns the path of the file that the step writes, if it is known before the run.
-    pub(crate) fn written_file(&self) -> Option<&str> {
-        match self.args.get("path") {
-            Some(Value::Text(path)) if self.kind == Kind::File => Some(path),
-            _ => None,
-        }
+    pub fn written_file(&self) -> Option<&str> {
+        self.text_arg(Role::File)
     }
 }
 
@@ -231,6 +231,9 @@ impl Undo {
 pub struct UndoStep {
     /// The name of the action.
     pub action: String,
+    /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
+    #[serde(default, skip_serializing_if = "Traits::is_empty")]
+    pub traits: Arc<Traits>,
     /// The step for display.
     pub text: String,
     /// The arguments by parameter. Arguments that depend on earlier results are `none`.

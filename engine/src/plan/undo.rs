@@ -1,6 +1,6 @@
 //! The undo of a step: its claims, and what a rollback repeats around it.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, Kind, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +44,7 @@ impl Step {
         Some(Step {
             key: self.key.clone(),
             action: undo.action.clone(),
+            traits: undo.traits.clone(),
             text: undo.text.clone(),
             node: undo.node.clone(),
             args: undo.args.clone(),
@@ -82,12 +83,12 @@ impl Plan {
 impl Step {
     /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
     pub(crate) fn is_health_wait(&self) -> bool {
-        self.effect == Effect::Reads && matches!(self.args.get("scope"), Some(Value::Word(_)))
+        self.effect == Effect::Reads && self.text_arg(Role::HealthScope).is_some()
     }
 
     /// Returns whether the step waits for a state, with a verb or by repeating a command.
     pub fn is_wait(&self) -> bool {
-        let polls = self.kind == Kind::Query && (self.args.contains_key("every") || self.own_retry);
+        let polls = self.kind == Kind::Query && (self.arg(Role::Interval).is_some() || self.own_retry);
         self.undo == Undo::Nothing && (self.kind == Kind::Wait || self.is_health_wait() || polls)
     }
 }
@@ -105,7 +106,8 @@ pub(super) fn has_undo(step: &Step) -> bool {
 }
 
 pub(super) fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
-    let is_incidental = |name: &str| matches!(name, "always" | "stopped" | "unless" | "sensitive");
+    let incidental = [Role::Force, Role::IfStopped, Role::Guard, Role::Sensitive];
+    let is_incidental = |name: &str| incidental.iter().any(|role| step.traits.param(*role) == Some(name));
     let is_same =
         |(name, value): (&String, &Value)| is_incidental(name) || undo.args.get(name) == Some(value);
     undo.action == step.action

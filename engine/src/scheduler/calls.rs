@@ -4,13 +4,13 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use dsl::program::{Expr, ExprKind, Kind};
+use dsl::program::{Expr, ExprKind, Kind, Role, Traits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
 use super::{Operation, Scheduler, StepState};
 use crate::check;
-use crate::plan::{Branch, StepId, Undo, eval_with_results};
+use crate::plan::{Branch, StepId, Undo, eval_with_results, roles};
 use crate::problem::Failure;
 use crate::shell_template::ShellTemplate;
 
@@ -63,11 +63,11 @@ impl Scheduler {
 
         // Select the actions, each with its key.
         let key = with_round(step.key.clone(), record.round);
-        let mut actions = vec![(key, &step.action, &step.args, &step.later)];
+        let mut actions = vec![(key, &step.action, &step.traits, &step.args, &step.later)];
         if let Undo::Steps(steps) = &step.undo {
             let undo = steps.iter().enumerate().map(|(i, undo)| {
                 let key = with_round(format!("{}/undo/{}", step.key, i + 1), record.undo_round);
-                (key, &undo.action, &undo.args, &undo.later)
+                (key, &undo.action, &undo.traits, &undo.args, &undo.later)
             });
             match operation {
                 Operation::Undo { .. } => actions = undo.collect(),
@@ -78,7 +78,10 @@ impl Scheduler {
         }
         if let Operation::DrainAgain { drain, .. } | Operation::Undo { drain: Some(drain), .. } = operation {
             let drain = self.plan.step(*drain);
-            actions.insert(0, (format!("{}/drain", step.key), &drain.action, &drain.args, &drain.later));
+            actions.insert(
+                0,
+                (format!("{}/drain", step.key), &drain.action, &drain.traits, &drain.args, &drain.later),
+            );
         }
 
         // Collect the facts about the run that all these calls get.
@@ -93,10 +96,14 @@ impl Scheduler {
         let accepted = self.plan.accepted_for(step, &self.state.accepted);
 
         let mut calls = Vec::with_capacity(actions.len());
-        for (key, action, args, later) in actions {
+        for (key, action, traits, args, later) in actions {
+            let mut args = self.fill_in(args, later, |name| is_line(action, name))?;
+            if is_undo && step.is_health_wait() {
+                narrow_scope(&mut args, traits, step.node.is_some());
+            }
             calls.push(Call {
                 key,
-                args: self.fill_in(args, later, |name| is_line(action, name))?,
+                args,
                 again: record.again,
                 has_new_settings,
                 repairs_node: is_undo && self.state.node_rollback.is_some(),
@@ -105,11 +112,6 @@ impl Scheduler {
                 postponed: postponed.clone(),
                 accepted: accepted.clone(),
             });
-        }
-        if is_undo && step.is_health_wait() {
-            for call in &mut calls {
-                narrow_scope(call, step.node.is_some());
-            }
         }
         Ok(calls)
     }
@@ -217,10 +219,10 @@ impl Scheduler {
 }
 
 /// Narrows a wait for the whole cluster, which can stay unhealthy until a rollback has reached its last node.
-fn narrow_scope(call: &mut Call, has_node: bool) {
-    if call.args.get("scope").and_then(Value::as_text) == Some("cluster") {
+fn narrow_scope(args: &mut Arguments, traits: &Traits, has_node: bool) {
+    if roles::text(args, traits, Role::HealthScope) == Some("cluster") {
         let scope = if has_node { "node" } else { "control_plane" };
-        Arc::make_mut(&mut call.args).insert("scope".to_string(), Value::Word(scope.to_string()));
+        roles::set(args, traits, Role::HealthScope, Value::Word(scope.to_string()));
     }
 }
 

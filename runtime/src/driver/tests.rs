@@ -140,6 +140,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         let retry = Retry { times: 1, min: 1000, max: 1000 };
         let undo = UndoStep {
             action: "work".into(),
+            traits: Arc::default(),
             text: "back".into(),
             args: Arc::default(),
             later: IndexMap::new(),
@@ -153,6 +154,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
             kind: Default::default(),
             key: key.to_string(),
             action: if *key == "foreign" { "other" } else { "work" }.into(),
+            traits: Arc::default(),
             text: "work".into(),
             node: None,
             args: Arc::default(),

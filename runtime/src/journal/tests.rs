@@ -35,6 +35,7 @@ pub(crate) fn plan() -> Plan {
     let retry = Retry { times: 3, min: 1000, max: 60_000 };
     let undo = UndoStep {
         action: "uncordon".into(),
+        traits: Arc::default(),
         text: "uncordon".into(),
         args: Arc::default(),
         later: [("grace".to_string(), waits("todo"))].into(),
@@ -47,6 +48,7 @@ pub(crate) fn plan() -> Plan {
     let step = |i: usize, verb: &str, undo: Undo| Step {
         key: format!("workers/w1/{verb}"),
         action: verb.into(),
+        traits: Arc::default(),
         kind: if verb == "drain" { dsl::program::Kind::Drain } else { Default::default() },
         text: verb.into(),
         node: Some("w1".into()),

@@ -10,7 +10,7 @@ use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
 use dsl::value::Value;
 
 use super::effects::{Line, Source};
-use super::expand::{Place, is_node_param, node_in};
+use super::expand::{Place, node_in};
 use super::policies::Policies;
 use super::{Draft, Frame, plan_error};
 use crate::inventory::Inventory;
@@ -143,7 +143,8 @@ impl<'p> Draft<'p> {
             return Matches::default();
         }
         // The call itself reports an argument without a value.
-        let named = task.params.iter().zip(&call.args).filter(|(param, _)| is_node_param(param));
+        let named =
+            task.params.iter().zip(&call.args).filter(|(param, _)| program::is_node_param(&param.name));
         let mut nodes = named.filter_map(|(_, arg)| node_in(&self.eval_in(arg, frame).ok()?));
         let node = nodes.next().or_else(|| frame.here.clone());
         self.matches(&is_point, node.as_deref(), stage, frame)

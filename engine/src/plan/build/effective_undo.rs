@@ -3,9 +3,8 @@
 //! undone on a drained node.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
 use crate::claim::Name;
@@ -60,14 +59,14 @@ pub(super) fn pass(plan: &mut Plan) {
 }
 
 fn is_reboot(step: &Step) -> bool {
-    Name::Kernel.is_in(&step.ensures) && step.args.contains_key("always")
+    Name::Kernel.is_in(&step.ensures) && step.arg(Role::Force).is_some()
 }
 
 /// Returns whether a step only lets earlier changes take effect. A command that is its own undo does this too, such as `update-grub`.
 fn is_restart(step: &Step) -> bool {
     match &step.undo {
         Undo::Nothing if step.kind == Kind::Command => {
-            step.args.get("line").and_then(Value::as_text).is_some_and(only_restarts)
+            step.text_arg(Role::Command).is_some_and(only_restarts)
         }
         Undo::Nothing => step.kind == Kind::Restart || is_reboot(step),
         Undo::Steps(steps) => matches!(steps.as_slice(), [undo] if does_the_same(undo, step)),
@@ -107,8 +106,7 @@ fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {
     let repeats_it =
         |other: StepId| plan.step(other).undo.steps().iter().any(|undo| does_the_same(undo, restart));
     let always_runs = |step: &Step| {
-        let has_condition = step.args.get("unless").is_some_and(|line| *line != Value::None);
-        step.kind == Kind::Command && !has_condition && plan.whens(step.scope).next().is_none()
+        step.kind == Kind::Command && !step.has_guard() && plan.whens(step.scope).next().is_none()
     };
     let covers_all = changes.len() == 1 || always_runs(plan.step(*first));
     let is_repeated = (covers_all && repeats_it(*first)) || plan.drain_around(id).is_some_and(repeats_it);
@@ -153,8 +151,7 @@ impl<'p> Index<'p> {
                 continue;
             }
             for id in steps {
-                let labels_node = plan.step(*id).args.get("of") == Some(&Value::None);
-                if plan.needs_replay(*id) && !labels_node {
+                if plan.needs_replay(*id) && !plan.step(*id).edits_own_node() {
                     shared.push(*id);
                 }
             }
@@ -241,23 +238,21 @@ fn way_out_around_changes(plan: &Plan, back: StepId) -> Option<StepId> {
 
 /// Returns a step as a step of an `undo` block.
 fn copy(step: &Step) -> UndoStep {
-    let mut args = step.args.clone();
-    if is_reboot(step) {
-        // An undo leaves no sign on the node that it needs a reboot.
-        Arc::make_mut(&mut args).insert("always".to_string(), Value::Bool(true));
-    }
-    if args.contains_key("unless") && is_restart(step) {
+    let mut repeated = step.clone();
+    // An undo leaves no sign on the node that it needs a reboot.
+    repeated.set_arg(Role::Force, Value::Bool(true));
+    if is_restart(step) {
         // It describes the state after the run.
-        Arc::make_mut(&mut args).insert("unless".to_string(), Value::None);
+        repeated.set_arg(Role::Guard, Value::None);
     }
-    if step.kind == Kind::Restart && args.contains_key("stopped") {
-        // The undos may have stopped the service, or removed it.
-        Arc::make_mut(&mut args).insert("stopped".to_string(), Value::Word("skip".to_string()));
-    }
+    // The undos may have stopped the service, or removed it.
+    repeated.set_arg(Role::IfStopped, Value::Word("skip".to_string()));
 
     let Step {
         action,
+        traits,
         text,
+        args,
         later,
         node,
         long,
@@ -269,10 +264,11 @@ fn copy(step: &Step) -> UndoStep {
         ensures,
         follows,
         ends,
+        allow,
         ..
-    } = step.clone();
-    let claims = UndoClaims { kind, effect, needs, ensures, follows, ends, allow: step.allow.clone() };
-    UndoStep { action, text, args, later, node, long, timeout, retry, claims: Some(claims) }
+    } = repeated;
+    let claims = UndoClaims { kind, effect, needs, ensures, follows, ends, allow };
+    UndoStep { action, traits, text, args, later, node, long, timeout, retry, claims: Some(claims) }
 }
 
 #[cfg(test)]

@@ -402,6 +402,7 @@ impl<'p> Draft<'p> {
             key,
             action,
             kind: header.kind,
+            traits: header.traits.clone(),
             text,
             node,
             args,
@@ -555,12 +556,8 @@ pub(super) fn node_of(task: &Task, args: &[Value]) -> Option<String> {
     task.params
         .iter()
         .zip(args)
-        .filter(|(param, _)| is_node_param(param))
+        .filter(|(param, _)| program::is_node_param(&param.name))
         .find_map(|(_, value)| node_in(value))
-}
-
-pub(super) fn is_node_param(param: &TaskParam) -> bool {
-    param.name == "node" || param.name == "on"
 }
 
 /// Returns the name of a node, unless the value is the local host or no node.

@@ -3,19 +3,27 @@
 use dsl::program::{self, ExprKind};
 
 use super::Draft;
-use crate::plan::StepId;
-use crate::plan::own_refusal::{REFUSE, SETTING};
+use crate::plan::own_refusal::{REFUSE, refusing_setting};
 
 impl Draft<'_> {
     /// Records the drains of a call that has this argument. They are among the steps from the index `first` on.
     pub(super) fn note_refusal(&mut self, call: &program::Step, first: usize) {
-        let Some(index) = self.task(call).params.iter().position(|param| param.name == SETTING) else {
+        let mut refused: Vec<&str> = Vec::new();
+        for (param, arg) in self.task(call).params.iter().zip(&call.args) {
+            if matches!(&arg.kind, ExprKind::Literal(value) if value.as_text() == Some(REFUSE)) {
+                refused.push(&param.name);
+            }
+        }
+        if refused.is_empty() {
             return;
-        };
-        if matches!(&call.args[index].kind, ExprKind::Literal(value) if value.as_text() == Some(REFUSE)) {
-            let drains: Vec<StepId> =
-                self.plan.ids().skip(first).filter(|id| self.plan.step(*id).drains()).collect();
-            self.plan.refusing_drains.extend(drains);
+        }
+
+        // A task passes the setting on under the same name.
+        for id in self.plan.ids().skip(first) {
+            let step = self.plan.step(id);
+            if step.drains() && refusing_setting(step).is_some_and(|setting| refused.contains(&setting)) {
+                self.plan.refusing_drains.insert(id);
+            }
         }
     }
 }

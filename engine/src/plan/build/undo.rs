@@ -143,7 +143,8 @@ impl Draft<'_> {
         let text = self.text(task, &args, frame.here.as_deref());
         let (args, later) = args.by_name(task);
         let long = task.header.long || call.policy.long;
-        UndoStep { action, text, args, later, node, long, timeout, retry, claims: None }
+        let traits = task.header.traits.clone();
+        UndoStep { action, traits, text, args, later, node, long, timeout, retry, claims: None }
     }
 }
 

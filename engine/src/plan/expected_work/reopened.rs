@@ -7,7 +7,6 @@
 use std::collections::HashMap;
 
 use dsl::program::Kind;
-use dsl::value::Value;
 
 use super::order::{Order, Sweep, number};
 use crate::plan::{Plan, Step, StepId};
@@ -87,7 +86,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
             .collect(),
         Kind::Setup => vec![Place::Host(host)],
         // The work on another node does not change the labels of this one, and must not cause its drain.
-        Kind::Object if step.args.get("of") == Some(&Value::None) => vec![Place::Host(host)],
+        Kind::Object if step.edits_own_node() => vec![Place::Host(host)],
         Kind::Object => vec![Place::Anything],
         Kind::Ordinary
         | Kind::Restart

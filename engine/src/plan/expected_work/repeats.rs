@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Role};
 use dsl::value::{Minor, Value, Version};
 
 use super::order::{Order, Sweep, number};
@@ -16,9 +16,6 @@ use crate::plan::{Plan, Step, StepId};
 
 /// Why a step has no work if the cluster already has a newer version.
 pub(super) const SURPASSED: &str = "a newer version is there already";
-
-/// The argument with which a step can go back to an older version.
-const DOWN: &str = "down";
 
 /// Returns for each step the previous one that does the same with another version: the same verb on the same node, with
 /// the same other arguments. An upgrade over several minor versions has such steps.
@@ -72,10 +69,13 @@ fn is_version(value: &Value) -> bool {
 }
 
 /// Returns an identifier for what a step brings to a version: the verb, the node and the other arguments. An upgrade can
-/// follow a way back, so `down` does not count.
+/// follow a downgrade, so the permission for that does not count.
 fn series_key(step: &Step) -> String {
     let mut key = format!("{} {:?}", step.action, step.node);
-    for (name, value) in step.args.iter().filter(|(name, value)| !is_version(value) && *name != DOWN) {
+    let downgrade = step.traits.param(Role::Downgrade);
+    for (name, value) in
+        step.args.iter().filter(|(name, value)| !is_version(value) && Some(name.as_str()) != downgrade)
+    {
         // Writing to a string never fails.
         let _ = write!(key, " {name}={value}");
     }
@@ -99,8 +99,7 @@ pub(super) fn surpassed(
     }
 
     // The versions to which the playbook goes back on purpose, for example to practise it.
-    let words = ["allow", "only"].map(|word| Value::Word(word.to_string()));
-    let goes_back = |step: &&Step| step.args.get(DOWN).is_some_and(|down| words.contains(down));
+    let goes_back = |step: &&Step| step.may_downgrade();
     let intended: HashSet<Minor> =
         plan.steps.iter().filter(goes_back).filter_map(version).map(|version| version.minor()).collect();
 

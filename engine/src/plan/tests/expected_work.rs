@@ -491,7 +491,7 @@ struct NewVerb(&'static str);
 
 impl Loader for NewVerb {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let verb = "native task restart runtime (node: node = here)\n  disrupts node\n  follows runtime_installed(node)";
+        let verb = "native task restart runtime (node: node = here)\n  disrupts node\n  follows runtime_installed(node)\n  property restarts_runtime";
         match path {
             "std/runtime" => Ok(format!("{verb}\n  {}\n", self.0)),
             path => Lane("write file \"/etc/containerd/config.toml\" text=\"a\"\nrestart runtime").load(path),

@@ -10,6 +10,7 @@ mod when;
 mod window;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use dsl::program::*;
 use dsl::span::{FileId, Span};
@@ -73,6 +74,10 @@ pub(crate) fn target() -> Expr {
 
 fn claim(fact: &str, of: Expr) -> Claim {
     Claim { fact: fact.into(), of: vec![of], when: None }
+}
+
+fn role(role: Role, param: &str) -> Arc<Traits> {
+    Arc::new(Traits { roles: vec![(role, param.into())], properties: Vec::new() })
 }
 
 /// Creates a native verb. Parameters with a default come last.
@@ -211,13 +216,18 @@ fn verbs() -> Vec<Task> {
         native(
             "wait healthy",
             &[("scope", Some(word("node"))), node()],
-            Header { follows: vec![claim("changed", local(1))], ..Header::default() },
+            Header {
+                follows: vec![claim("changed", local(1))],
+                traits: role(Role::HealthScope, "scope"),
+                ..Header::default()
+            },
         ),
         native(
             "run command",
             &[("line", None), ("on", Some(here()))],
             Header {
                 kind: Kind::Command,
+                traits: role(Role::Command, "line"),
                 undo: vec![(UndoClass::OneWay("nobody knows what it changes".into()), None)],
                 gives: Some(Type::Text),
                 ..changes.clone()

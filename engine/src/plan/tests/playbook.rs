@@ -41,11 +41,16 @@ fn values(program: &Program, inventory: &Inventory) -> Vec<Value> {
     crate::params::resolve(program, &given, inventory).expect("values")
 }
 
-#[test]
-fn the_shipped_playbook_becomes_the_official_order() {
+pub(crate) fn shipped_plan() -> Plan {
     let program = shipped();
     let inventory = inventory(2, 3);
-    let plan = crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan");
+    crate::plan::build(&program, &inventory, &values(&program, &inventory)).expect("a plan")
+}
+
+#[test]
+fn the_shipped_playbook_becomes_the_official_order() {
+    let plan = shipped_plan();
+    let inventory = inventory(2, 3);
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
           target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  job_wait=none  job_selector=none  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  url=  harm=none  api_harm=none  api_leave=none  api_join=none  turn_off=  mirror=none  key=keep  container_runtime=none  runtime_mirror=none  batch=10%  canary=1  soak=0s  canary_question=none  window=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  smooth=false  snapshots=./snapshots  way_back=0s  early=  move_once=false  etcd_patch=  addons=  conflicts=refuse  charts=

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
 use crate::claim::Name;
@@ -238,7 +238,7 @@ fn must_follow(plan: &Plan, id: StepId, other: StepId) -> bool {
 }
 
 fn have_same_target(a: &Step, b: &Step) -> bool {
-    let object = |step: &Step| step.args.get("of").and_then(|name| name.as_text()).map(str::to_lowercase);
+    let object = |step: &Step| step.text_arg(Role::Object).map(str::to_lowercase);
     object(a) == object(b) && (object(a).is_some() || a.node == b.node)
 }
 
@@ -252,9 +252,9 @@ fn restore_before_starts(plan: &Plan, visit: &mut [StepId]) {
     let mut stop: Option<usize> = None;
     for (index, id) in Vec::from(&*visit).into_iter().enumerate() {
         let step = plan.step(id);
-        let keeps_files = matches!(step.args.get("keeps"), Some(Value::List(paths)) if !paths.is_empty());
+        let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
 
-        if step.kind == Kind::Setup && step.args.get("running") == Some(&Value::Bool(false)) {
+        if step.stops_service() {
             stop = stop.or(Some(index));
         } else if let Some(place) = stop
             && (step.kind == Kind::File || keeps_files)

@@ -1,7 +1,7 @@
 //! A rollback repeats the health waits that followed the user's changes, before it goes to the next node. The journal records a
 //! repeated wait as the undo of that wait, so a retry never repeats the undo before it. This needs nothing new in stored plans.
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
 use crate::law::{self, Severity};
@@ -112,7 +112,7 @@ impl Scheduler {
         let plan = &self.plan;
         let step = plan.step(wait);
         // On a drained worker, the node test shows its health. A read with retries usually verifies the change.
-        let verifies = plan.drain_around(wait).is_some() || !step.args.contains_key("every");
+        let verifies = plan.drain_around(wait).is_some() || step.arg(Role::Interval).is_none();
         if !step.later.is_empty() || (verifies && !self.servers.contains(node)) {
             return true;
         }
@@ -141,7 +141,7 @@ impl Scheduler {
             return true;
         }
 
-        let line = step.args.get("line").and_then(Value::as_text).unwrap_or_default();
+        let line = step.text_arg(Role::Command).unwrap_or_default();
         let expected = expected_words(line);
         earlier.iter().any(|id| expected.iter().any(|word| introduces(plan.step(*id), word)))
     }
@@ -188,7 +188,7 @@ fn may_change_manifest(step: &Step) -> bool {
         return true;
     }
 
-    let Some(Value::List(kept)) = step.args.get("keeps") else { return false };
+    let Some(Value::List(kept)) = step.arg(Role::KeptFiles) else { return false };
     let mut prefixes = kept.iter().filter_map(|path| path.as_text()?.split(['*', '?', '[']).next());
     prefixes.any(|prefix| directory.starts_with(prefix))
 }
@@ -196,7 +196,7 @@ fn may_change_manifest(step: &Step) -> bool {
 /// Returns whether the last of some changes sets up or restarts something that their undos remove.
 fn ends_with_new_service(changes: &[&Step]) -> bool {
     let Some(last) = changes.last() else { return false };
-    let mut undo_lines = last.undo.steps().iter().filter_map(|undo| undo.args.get("line")?.as_text());
+    let mut undo_lines = last.undo.steps().iter().filter_map(|undo| undo.text_arg(Role::Command));
     if undo_lines
         .any(|line| words(line).any(|word| matches!(word, "remove" | "purge" | "uninstall" | "disable")))
     {
@@ -205,11 +205,11 @@ fn ends_with_new_service(changes: &[&Step]) -> bool {
 
     // A service that the lane has stopped and started again is not new.
     let mut setups = changes.iter().filter(|change| change.kind == Kind::Setup);
-    let Some(service) = last.args.get("name").and_then(Value::as_text) else {
+    let Some(service) = last.text_arg(Role::Service) else {
         return last.kind == Kind::Setup;
     };
     let first = setups.find(|setup| setup.args.values().any(|value| value.to_string().contains(service)));
-    first.is_some_and(|setup| setup.args.get("running") != Some(&Value::Bool(false)))
+    first.is_some_and(|setup| !setup.stops_service())
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -236,10 +236,9 @@ fn introduces(change: &Step, word: &str) -> bool {
     let has_word = |value: &Value| {
         words(&value.to_string()).any(|own| own.trim_start_matches(['-', 'v']).starts_with(word))
     };
-    let mut new = ["line", "text", "value", "values", "args", "unless"]
-        .into_iter()
-        .filter_map(|name| change.args.get(name));
+    let mut new =
+        [Role::Command, Role::Content, Role::Guard].into_iter().flat_map(|role| change.args_with(role));
     let mut old =
-        change.undo.steps().iter().flat_map(|undo| undo.args.values()).chain(change.args.get("path"));
+        change.undo.steps().iter().flat_map(|undo| undo.args.values()).chain(change.arg(Role::File));
     new.any(has_word) && !old.any(|value| value.to_string().contains(word))
 }

@@ -188,6 +188,7 @@ fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
         kind: Default::default(),
         key,
         action: "work".into(),
+        traits: Arc::default(),
         text: "work".into(),
         node: None,
         args: Arc::default(),
@@ -219,6 +220,7 @@ fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
 pub(super) fn undo_step() -> UndoStep {
     UndoStep {
         action: "work".into(),
+        traits: Arc::default(),
         text: "work".into(),
         args: Arc::default(),
         later: IndexMap::new(),

@@ -1,0 +1,142 @@
+//! What a header declares for code outside its verb: the roles of its arguments, and its properties. Other code asks for
+//! these, so it needs neither the name of the verb nor those of its parameters.
+
+use serde::{Deserialize, Serialize};
+
+use crate::value::Type;
+
+/// The `argument` and `property` clauses of a header.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traits {
+    /// The parameters that have a role.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<(Role, String)>,
+    /// The properties of the verb.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub properties: Vec<Property>,
+}
+
+impl Traits {
+    /// Returns whether the header declares nothing.
+    pub fn is_empty(&self) -> bool {
+        self.roles.is_empty() && self.properties.is_empty()
+    }
+
+    /// Returns the names of the parameters with a role.
+    pub fn params(&self, role: Role) -> impl Iterator<Item = &str> {
+        self.roles.iter().filter(move |(own, _)| *own == role).map(|(_, name)| name.as_str())
+    }
+
+    /// Returns the name of the first parameter with a role.
+    pub fn param(&self, role: Role) -> Option<&str> {
+        self.params(role).next()
+    }
+}
+
+/// The meaning of an argument, as in `argument command(line)`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// The user's command line.
+    Command,
+    /// The user's script file.
+    Script,
+    /// Data that the step writes, or passes to its script.
+    Content,
+    /// A command line that succeeds if the work is already done.
+    Guard,
+    /// The files that are backed up for the undo.
+    KeptFiles,
+    /// Whether the output is hidden.
+    Sensitive,
+    /// The time between two attempts of a command that is polled.
+    Interval,
+    /// The path of the file that the step writes.
+    File,
+    /// The service that the step sets up or restarts.
+    Service,
+    /// Whether the service runs after the step.
+    Running,
+    /// With `skip`, a restart leaves a stopped service alone.
+    IfStopped,
+    /// The API object that the step edits. `none` means its Node.
+    Object,
+    /// The namespace of that object.
+    Namespace,
+    /// The label, annotation or field that the step sets.
+    Key,
+    /// What must be healthy: `node`, `control_plane`, `cluster` or another part.
+    HealthScope,
+    /// Whether the step runs although nothing on the node asks for it.
+    Force,
+    /// Whether the step runs its tests.
+    Tests,
+    /// The static pods that the step stops or starts.
+    StaticPods,
+    /// The Kubernetes packages that the step installs.
+    Packages,
+    /// The package of the container runtime.
+    RuntimePackage,
+    /// The directory with kubeadm's patches on the node.
+    Patches,
+    /// The local file with new settings for all kubelets.
+    KubeletConfiguration,
+    /// With `allow` or `only`, the step may install an older version.
+    Downgrade,
+    /// With `refuse`, a drain keeps pods that have data in an emptyDir. The parameter is named after its setting.
+    Emptydir,
+}
+
+impl Role {
+    /// Returns whether a parameter of this type can have the role.
+    pub(crate) fn accepts(self, ty: &Type) -> bool {
+        let ty = ty.bare();
+        let has_words = |wanted: &[&str]| match ty {
+            Type::Word(words) => wanted.iter().all(|wanted| words.iter().any(|word| word == wanted)),
+            _ => false,
+        };
+        match self {
+            Role::Command
+            | Role::Guard
+            | Role::File
+            | Role::Service
+            | Role::Object
+            | Role::Namespace
+            | Role::Key
+            | Role::RuntimePackage
+            | Role::Patches => *ty == Type::Text,
+            Role::Script | Role::KubeletConfiguration => *ty == Type::Path,
+            Role::Content => *ty.element() == Type::Text,
+            Role::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
+            Role::Sensitive | Role::Running | Role::Force | Role::Tests => *ty == Type::Bool,
+            Role::Interval => *ty == Type::Duration,
+            Role::StaticPods | Role::Packages => {
+                matches!(ty, Type::List(of) if matches!(**of, Type::Word(_)))
+            }
+            Role::IfStopped => has_words(&["skip"]),
+            Role::HealthScope => has_words(&["node", "control_plane", "cluster"]),
+            Role::Downgrade => has_words(&["only"]),
+            Role::Emptydir => has_words(&["refuse"]),
+        }
+    }
+}
+
+/// A fact about a verb that checks and forecasts need, as in `property restarts_runtime`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Property {
+    /// It restarts the container runtime, or may do so.
+    RestartsRuntime,
+    /// It installs packages that the plan cannot list.
+    ChangesPackages,
+    /// It replaces the kubelet's configuration.
+    ConfiguresKubelet,
+    /// It replaces the static pod manifests.
+    WritesStaticPods,
+    /// It applies a manifest or a chart.
+    InstallsAddon,
+    /// It waits for all workloads.
+    AwaitsWorkloads,
+    /// It waits for the pods that were evicted from its node.
+    AwaitsPods,
+}
