@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Effect;
+use dsl::program::Role;
 use dsl::value::Value;
 use engine::component::versioned;
 use engine::event::Outcome;
@@ -365,6 +366,6 @@ fn out_of_rotation(scheduler: &Scheduler) -> String {
 
 /// Returns the static pods that a step names.
 fn static_pods(step: &Step) -> BTreeSet<&str> {
-    let Some(Value::List(pods)) = step.args.get("pods") else { return BTreeSet::new() };
+    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return BTreeSet::new() };
     pods.iter().filter_map(Value::as_text).collect()
 }

@@ -10,7 +10,7 @@ pub use async_trait::async_trait;
 pub use dsl::value::{Minor, Value, Version};
 pub use engine::inventory::{Inventory, Node, PackageManager};
 pub use engine::problem::{Advice, Class, Culprit, Failure, Finding, Note, Reason, Remedy};
-pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
+pub use runtime::action::{Action, Arguments, Check, Context, Progress, Verb, verb};
 pub use runtime::download::Download;
 pub use runtime::failed_read::{OrLog, if_available, retried};
 pub use runtime::port::{Command, Output};

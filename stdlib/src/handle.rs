@@ -56,7 +56,7 @@ fn from_json(json: Json) -> Value {
     }
 }
 
-fn to_json(value: &Value) -> Json {
+pub(crate) fn to_json(value: &Value) -> Json {
     match value {
         Value::None => Json::Null,
         Value::Bool(is) => Json::Bool(*is),

@@ -101,7 +101,8 @@ fn the_preflight_checks_pass_on_a_fresh_cluster() {
         assert_eq!(text, Value::Text("8 nodes ready".into()));
         let text = s.run("check disruption budgets", "", &[]).await.unwrap();
         assert_eq!(text, Value::Text("2 budgets can be met".into()));
-        let text = s.run("check version skew", "", &[("to", to("v1.34.4"))]).await.unwrap().to_string();
+        let args = [("to", to("v1.34.4")), ("within", Value::Word("minor".into()))];
+        let text = s.run("check version skew", "", &args).await.unwrap().to_string();
         assert!(text.starts_with("v1.33.4 to v1.34.4, one minor up"), "{text}");
         let text = s.run("check versions", "", &[("are", to("v1.33.4"))]).await.unwrap();
         assert_eq!(text, Value::Text("8 nodes and the control plane are v1.33.4".into()));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use dsl::program::is_node_param;
 use dsl::value::LOCAL;
 use engine::law::{is_server, takes_server_away};
 use engine::plan::{Plan, Step};
@@ -77,8 +78,8 @@ fn nodes_of<'p>(steps: impl Iterator<Item = &'p Step>, inventory: &'p Inventory)
 
 /// Returns the node on which a step runs, if it has one.
 pub(crate) fn node_of(step: &Step) -> Option<&str> {
-    let named = ["on", "node"].into_iter().find_map(|name| match step.args.get(name) {
-        Some(Value::Node(node)) => Some(node.as_str()),
+    let named = step.args.iter().find_map(|(name, value)| match value {
+        Value::Node(node) if is_node_param(name) => Some(node.as_str()),
         _ => None,
     });
     named.or(step.node.as_deref())

@@ -186,7 +186,11 @@ fn packages(names: &[&str]) -> [(&'static str, Value); 2] {
 #[test]
 fn backs_up_and_upgrades_a_cluster_and_a_second_run_changes_nothing() {
     simulate("3+1@v1.33.13", &[], |mut scenario| async move {
-        let into = [("into", Value::Path("snapshots".into()))];
+        let into = [
+            ("into", Value::Path("snapshots".into())),
+            ("encrypt_to", Value::List(Vec::new())),
+            ("tested", Value::Bool(false)),
+        ];
         scenario.run("etcd snapshot", "cp1", &into).await.unwrap();
         assert_eq!(scenario.run("etcd snapshot", "cp1", &into).await, Ok(None));
         for node in ["cp1", "cp2", "cp3", "w1"] {

@@ -8,57 +8,13 @@ use super::code;
 const NAMED_VERBS: &[(&str, &[&str])] = &[
     // This check reports a wrong address with its step, so planning does not report it before.
     ("operations/src/plan/applications.rs", &["check addresses"]),
-    // The snapshots of k3s and RKE2 have the same claims, but `std/etcd-restore` cannot restore them. Nor can
-    // `std/rollback-control-plane` take their servers back.
-    ("operations/src/plan/way_back.rs", &["etcd ", "kubeadm upgrade"]),
-    // The plan names the release that this verb has chosen.
-    ("src/report/plan/node_kinds.rs", &["install runtime"]),
     // Of all checks, only this one is certain to fail again after a downgrade.
     ("src/run/downgrades.rs", &["check versions"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
     ("src/run/output.rs", &["etcd backup"]),
-    // Without drains, the watch follows the pods only for this verb.
-    ("stdlib/src/applications/baseline.rs", &["wait pods", "wait workloads"]),
-    // The forecast is a model of what these verbs do, and of what they wait for.
-    ("stdlib/src/drain_forecast/mod.rs", &["run command", "run script"]),
-    (
-        "stdlib/src/drain_forecast/timeline/mod.rs",
-        &["kubeadm upgrade", "wait healthy", "wait pods", "wait workloads"],
-    ),
-    // A change that one of these verbs asks for is no loss of the node.
-    (
-        "stdlib/src/node_test/turn.rs",
-        &[
-            "os upgrade",
-            "restart runtime",
-            "restore kubelet configuration",
-            "restore static pods",
-            "run script",
-            "try new node",
-            "write kubelet configuration",
-            "write static pods",
-        ],
-    ),
-    // The dry run of a package depends on the earlier steps that change packages.
-    ("stdlib/src/packages/of_plan.rs", &["ensure packages", "install runtime", "os upgrade"]),
-    // A plan gets the checks that its verbs need.
-    (
-        "stdlib/src/preflight/of_plan/mod.rs",
-        &[
-            "apply manifest",
-            "check runtime",
-            "helm upgrade",
-            "install runtime",
-            "os upgrade",
-            "restart runtime",
-            "upload kubelet configuration",
-            "write kubelet configuration",
-        ],
-    ),
+    // Only this check shows that the user has asked for a new runtime.
+    ("stdlib/src/preflight/of_plan/mod.rs", &["check runtime"]),
 ];
-
-/// This file lists the verbs that lose nothing without a login. A verb without `root` can still read a node, so no header says this.
-const WITHOUT_LOGIN: &str = "stdlib/src/inventory/login.rs";
 
 /// The actions without `poll` whose change can take minutes. `ARCHITECTURE.md` names their verbs.
 const BLOCKING: &[&str] = &[
@@ -101,6 +57,9 @@ const SHORT: &[&str] = &[
 const COMPARISONS: [&str; 3] = [".action == \"", ".action != \"", ".action.starts_with(\""];
 
 /// Returns the code of each file in some folders, without comments and tests.
+/// This file lists the verbs that lose nothing without a login. A verb without `root` can still read a node, so no header says this.
+const WITHOUT_LOGIN: &str = "stdlib/src/inventory/login.rs";
+
 fn files(folders: &[&str]) -> BTreeMap<String, String> {
     let mut files: BTreeMap<String, String> = BTreeMap::new();
     for (file, _, line) in folders.iter().flat_map(|folder| code(folder)) {
@@ -126,7 +85,7 @@ fn only_the_listed_files_know_a_verb_by_name() {
     let files = files(&["runtime/src/", "stdlib/src/", "stdlib/providers/src/", "operations/src/", "src/"]);
 
     let mut found: BTreeSet<(&str, &str)> = BTreeSet::new();
-    for (file, text) in files.iter().filter(|(file, _)| *file != WITHOUT_LOGIN) {
+    for (file, text) in &files {
         for comparison in COMPARISONS {
             for rest in text.split(comparison).skip(1) {
                 found.insert((file.as_str(), rest.split('"').next().unwrap_or_default()));
@@ -153,7 +112,7 @@ fn only_the_listed_files_know_a_verb_by_name() {
 fn only_the_listed_actions_cannot_be_polled() {
     let files = files(&["stdlib/src/", "stdlib/providers/src/"]);
     let mut found: BTreeSet<&str> = BTreeSet::new();
-    for (file, text) in &files {
+    for (file, text) in files.iter().filter(|(file, _)| *file != WITHOUT_LOGIN) {
         if text.contains("async fn start(") && !text.contains("async fn poll(") {
             found.insert(file.as_str());
         }

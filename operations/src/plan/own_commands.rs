@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use dsl::value::Value;
+use dsl::program::Role;
 use engine::local_path;
 use engine::plan::Step;
 use sim::commands_in;
@@ -123,12 +123,12 @@ pub(crate) struct OwnCommands(Option<Vec<Vec<String>>>);
 impl OwnCommands {
     /// Reads the line of a step. The commands of a script, and of a line that depends on results, are unknown.
     pub(crate) fn of_line(step: &Step) -> OwnCommands {
-        OwnCommands(step.args.get("line").and_then(Value::as_text).map(commands_in))
+        OwnCommands(step.text_arg(Role::Command).map(commands_in))
     }
 
     /// Reads the line of a step, or its script if that is for a shell.
     pub(crate) fn of(step: &Step, playbook_dir: &Path) -> OwnCommands {
-        match step.args.get("file").and_then(Value::as_text) {
+        match step.text_arg(Role::Script) {
             Some(file) => OwnCommands(shell_script(playbook_dir, file).as_deref().map(commands_in)),
             None => OwnCommands::of_line(step),
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Expr, ExprKind, Kind, Program};
-use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
@@ -22,6 +21,7 @@ use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
 use stdlib::api::View;
+use stdlib::args::{K3sArgs, VerbArgs};
 use stdlib::drain_forecast::{Pace, PlanForecast};
 use stdlib::hosts::Host;
 use stdlib::inventory::{InventoryError, UnreachableNode};
@@ -184,6 +184,11 @@ fn expand(
     let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
     let origins = params::origins(program, given);
     let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    stdlib::args::verify(&plan).map_err(|failure| {
+        let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
+            .to_string();
+        Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
+    })?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
         plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();
@@ -191,7 +196,7 @@ fn expand(
     }
 
     // By default, a single k3s node is patched in place. It keeps its drain if an extension needs it.
-    let is_in_place = plan.steps.iter().any(|step| step.args.get("in_place") == Some(&Value::Bool(true)));
+    let is_in_place = plan.steps.iter().any(|step| K3sArgs::of_step(step).is_some_and(|k3s| k3s.in_place));
     if is_in_place && origins.get("in_place") == Some(&Origin::Default) {
         let origin = Origin::Playbook("an extension needs the drain".to_string());
         let mut given = given.clone();

@@ -13,6 +13,7 @@ use engine::params::Origin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
 use engine::scheduler::StepState;
 use indexmap::{IndexMap, IndexSet};
+use stdlib::args::{EtcdSnapshotArgs, KubeadmUpgradeArgs, VerbArgs, snapshot_directory};
 
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
@@ -133,15 +134,15 @@ impl Afterwards<'_> {
     pub fn backup(&self) -> Option<Backup> {
         let Planned { plan, session, .. } = self.planned;
         let step = plan.steps.iter().find(|step| step.changes() && Name::Snapshot.is_in(&step.ensures))?;
-        let folder = engine::local_path(&session.playbook_dir, step.args.get("into")?.as_text()?).ok()?;
+        let folder = engine::local_path(&session.playbook_dir, &snapshot_directory(step)?).ok()?;
         let run = &self.environment.simulation().map_or(RUN.to_string(), Simulation::name_of_next_run);
         let name =
             stdlib::etcd::snapshot::file_name(&session.inventory, run, step.node.as_deref()?, &step.key);
         let file = short(normalized(&folder).join(name)).display().to_string();
         let mut members = session.inventory.nodes.values().filter(|node| node.etcd);
-        // An encrypted snapshot needs a key, which only the user knows.
-        let is_plain = !matches!(step.args.get("encrypt_to"), Some(Value::List(keys)) if !keys.is_empty());
-        let can_restore = is_plain && step.action.starts_with("etcd ") && members.all(|node| node.stacked());
+        // An encrypted snapshot needs a key, which only the user knows. k3s and RKE2 restore their own snapshots.
+        let is_plain = EtcdSnapshotArgs::of_step(step).is_some_and(|snapshot| snapshot.encrypt_to.is_empty());
+        let can_restore = is_plain && members.all(|node| node.stacked());
         Some(Backup {
             restore: can_restore.then(|| self.command("std/etcd-restore", &[format!("from={file}")])),
             file,
@@ -268,18 +269,17 @@ impl LaterRuns<'_> {
     fn hops(&self) -> Vec<(&Version, &Version)> {
         let LaterRuns { plan, inventory, .. } = self;
         let is_hop = |step: &&Step| {
-            step.changes()
-                && matches!(step.undo, Undo::OneWay(_))
-                && step.action.starts_with("kubeadm upgrade")
+            step.changes() && matches!(step.undo, Undo::OneWay(_)) && KubeadmUpgradeArgs::is_of(step)
         };
         // A run goes back only from the hops that it has begun.
         let has_begun =
             |id: &StepId| self.scheduler.is_none_or(|run| run.state().step(*id).undo_state.is_some());
         let steps = plan.ids().filter(has_begun).map(|id| plan.step(id));
-        let targets = steps.filter(is_hop).filter_map(|step| match step.args.get("to") {
-            Some(Value::Version(version)) => Some(version),
-            _ => None,
-        });
+        let targets =
+            steps.filter(is_hop).flat_map(|step| step.args.values()).filter_map(|value| match value {
+                Value::Version(version) => Some(version),
+                _ => None,
+            });
         let first = inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).min();
         let mut versions: Vec<&Version> = first.into_iter().chain(targets).collect();
         versions.dedup();

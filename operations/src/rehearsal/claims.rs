@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use dsl::program::Role;
 use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::claim::{Claim, Name};
@@ -107,7 +108,7 @@ fn is_of(gap: &Gap, step: &Step) -> bool {
     // A local command can continue on a node, with `ssh`.
     let is_here = step.node.as_ref().is_none_or(|node| gap.machine == *node);
     let is_line = gap.argv.get(1).is_some_and(|flag| flag == "-c");
-    match step.args.get("line") {
+    match step.arg(Role::Command) {
         Some(Value::Text(line)) => gap.argv.contains(line),
         // Only the run knows a line with results of other steps.
         Some(_) => is_here && is_line,

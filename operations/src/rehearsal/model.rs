@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use dsl::program::Role;
 use dsl::program::{Effect, Program};
 use dsl::span::Span;
 use dsl::value::{Secret, Value};
@@ -12,7 +13,6 @@ use engine::claim::Name;
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
 use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
-use indexmap::IndexMap;
 use runtime::action::{Actions, Check};
 use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
@@ -35,9 +35,6 @@ const MAX_WORKERS: usize = 24;
 
 /// The longest soak, in milliseconds. After it, all effects of earlier steps have shown.
 const LONGEST_WAIT: u64 = 10 * 60 * 1000;
-
-/// The parameter of a command that says whether its work is done.
-const UNLESS: &str = "unless";
 
 /// The model of the cluster of a plan.
 pub(super) struct Model<'p> {
@@ -255,8 +252,7 @@ impl<'p> Model<'p> {
 
     /// Removes each `unless` that would hide a command: it finds work on the real node, and none in the model.
     async fn follow_real_probes(&self, plan: &mut Plan, actions: &Actions, session: &Session) {
-        let has_unless = |step: &&Step| step.args.get(UNLESS).is_some_and(|line| *line != Value::None);
-        let guarded = self.plan.steps.iter().filter(has_unless).filter(|step| step.changes());
+        let guarded = self.plan.steps.iter().filter(|step| step.has_guard() && step.changes());
         let with_work: HashSet<&str> = guarded.map(|step| step.key.as_str()).collect();
         if with_work.is_empty() {
             return;
@@ -264,7 +260,7 @@ impl<'p> Model<'p> {
         for (id, probe) in driver::probe(&Arc::new(plan.clone()), actions, session).await {
             let step = &mut plan.steps[id.0 as usize];
             if matches!(probe, Ok(Check::Done(_))) && with_work.contains(step.key.as_str()) {
-                Arc::make_mut(&mut step.args).insert(UNLESS.to_string(), Value::None);
+                step.set_arg(Role::Guard, Value::None);
             }
         }
     }
@@ -285,7 +281,7 @@ impl<'p> Model<'p> {
         // Adapt the steps to the simulation.
         shorten_waits(&mut plan);
         for step in &mut plan.steps {
-            fit_to_simulated_nodes(Arc::make_mut(&mut step.args));
+            fit_to_simulated_nodes(step);
         }
 
         // Scale the batches and the canary of each `each` down to the lanes of the model.
@@ -316,14 +312,11 @@ impl<'p> Model<'p> {
         if let Some(managed) = &mut world.managed {
             managed.minute = std::time::Duration::from_secs(10);
         }
-        let text = |step: &Step, arg: &str| match step.args.get(arg) {
-            Some(Value::Text(text)) => Some(text.clone()),
-            _ => None,
-        };
         // The rehearsal continues after a question to a program of the user.
         let questions = plan.steps.iter().filter(|step| step.effect == Effect::Reads);
-        world.trusted_probes = questions.filter_map(|step| text(step, "line")).collect();
-        let paths = plan.steps.iter().filter_map(|step| text(step, "path"));
+        world.trusted_probes =
+            questions.filter_map(|step| step.text_arg(Role::Command)).map(str::to_string).collect();
+        let paths = plan.steps.iter().filter_map(Step::written_file);
         let folders: BTreeSet<String> =
             paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_string())).collect();
         for node in world.nodes.values_mut() {
@@ -333,18 +326,18 @@ impl<'p> Model<'p> {
 }
 
 /// Replaces the arguments of a step that name something which only the real nodes have.
-fn fit_to_simulated_nodes(args: &mut IndexMap<String, Value>) {
+fn fit_to_simulated_nodes(step: &mut Step) {
     // The preflight checks the folder of kubeadm's patches on the real nodes.
-    if let Some(folder) = args.get_mut("patches") {
-        *folder = Value::None;
-    }
+    step.set_arg(Role::Patches, Value::None);
 
-    // Simulated nodes have containerd from Docker, and not from their distribution.
-    if let Some(Value::Text(name)) = args.get_mut("package")
-        && name.as_str() == "containerd"
-    {
-        *name = "containerd.io".to_string();
+    if let Some(package) = step.text_arg(Role::RuntimePackage) {
+        step.set_arg(Role::RuntimePackage, Value::Text(simulated_package(package).to_string()));
     }
+}
+
+/// Simulated nodes have containerd from Docker, and not from their distribution.
+fn simulated_package(package: &str) -> &str {
+    if package == "containerd" { "containerd.io" } else { package }
 }
 
 #[cfg(test)]
@@ -356,10 +349,7 @@ mod tests {
         sim::runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 0, Vec::new());
             for (given, is_installed) in [("containerd", true), ("containerd.io", true), ("other", false)] {
-                let mut args = IndexMap::from([("package".to_string(), Value::Text(given.to_string()))]);
-                fit_to_simulated_nodes(&mut args);
-
-                let name = args["package"].as_text().unwrap();
+                let name = simulated_package(given);
                 assert_eq!(lock(&cluster.world).nodes["w1"].packages.others.contains_key(name), is_installed);
             }
         });

@@ -1,11 +1,11 @@
 //! The commands that a plan sends, for each kind of node. They come from its rehearsal, so they are those of the real verbs.
 
-use dsl::value::Value;
 use engine::sent::{Port, Sent};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
 use operations::wording::with_node_as;
 use serde::{Deserialize, Serialize};
+use stdlib::args::{DrainArgs, VerbArgs};
 
 use super::node_kinds::kind_of;
 
@@ -47,7 +47,7 @@ pub(crate) fn all(planned: &Planned) -> Vec<Commands> {
 /// Returns the kinds of nodes that may pull the images of an only pod. A rehearsal does not have the real workloads.
 fn pulling_kinds(planned: &Planned) -> IndexSet<&str> {
     let mut changes = planned.plan.steps.iter().filter(|step| step.changes());
-    if !changes.any(|step| step.args.get("pulls_images") == Some(&Value::Bool(true))) {
+    if !changes.any(|step| DrainArgs::of_step(step).is_some_and(|drain| drain.pulls_images)) {
         return IndexSet::new();
     }
 

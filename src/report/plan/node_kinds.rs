@@ -7,6 +7,7 @@ use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, StepId, Work, at_a_ti
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
 use operations::wording::{count, first_of, with_node_as};
+use stdlib::args::{InstallRuntimeArgs, VerbArgs};
 
 use super::with_later_values;
 
@@ -83,7 +84,7 @@ pub(super) fn all(planned: &Planned, is_shipped: bool) -> Vec<NodeKind> {
 /// Returns the new runtimes of a plan, such as `containerd 1.7.28 to 2.2.1`.
 pub(super) fn runtimes<'p>(steps: impl Iterator<Item = &'p Step>) -> IndexSet<String> {
     let mut all = IndexSet::new();
-    for step in steps.filter(|step| step.action == "install runtime") {
+    for step in steps.filter(|step| InstallRuntimeArgs::is_of(step)) {
         if let Work::Change { current, desired } = &step.work {
             all.insert(format!("{current} to {desired}"));
         }

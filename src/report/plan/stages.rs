@@ -245,8 +245,8 @@ pub(super) fn role_of(inventory: &Inventory, node: &Node) -> &'static str {
 fn step_text(plan: &Plan, id: StepId) -> String {
     let step = plan.step(id);
     let text = text_of(step, plan.lane_node(step.scope).unwrap_or_default());
-    match step.args.get("into").and_then(Value::as_text) {
-        Some(folder) if Name::Snapshot.is_in(&step.ensures) => format!("{text} into {folder}"),
-        Some(_) | None => text,
+    match stdlib::args::snapshot_directory(step) {
+        Some(folder) => format!("{text} into {folder}"),
+        None => text,
     }
 }

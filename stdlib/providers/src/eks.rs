@@ -291,7 +291,7 @@ impl Part {
         let forces = match self {
             // EKS itself may reject an upgrade or a way back if an insight has the status ERROR.
             Part::ControlPlane => args::is(cx, "insights", "allow"),
-            Part::NodeGroup => args::is(cx, "force", "allow"),
+            Part::NodeGroup => EksNodeGroupArgs::of(cx)?.force == Force::Allow,
             Part::Addon => false,
         };
         let line = format!("{line}{}", if forces { " --force" } else { "" });

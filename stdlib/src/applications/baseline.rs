@@ -1,6 +1,7 @@
 //! Judges all workloads for `wait workloads`, with the rules of the waits after a drain. So it does not wait for a workload that a
 //! user has accepted or exempted, or for the pods of a node that is left out.
 
+use dsl::program::Property;
 use engine::applications::{Baseline, Count, Noted};
 use engine::plan::{self, Plan};
 
@@ -34,7 +35,7 @@ pub(crate) enum Verdict {
 
 /// Returns whether a plan has steps that wait for workloads, other than those of a drain.
 pub(super) fn is_awaited_in(plan: &Plan) -> bool {
-    plan.steps.iter().any(|step| matches!(step.action.as_str(), "wait workloads" | "wait pods"))
+    plan.steps.iter().any(|step| step.has(Property::AwaitsWorkloads) || step.has(Property::AwaitsPods))
 }
 
 impl Reported {

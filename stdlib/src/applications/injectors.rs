@@ -201,7 +201,7 @@ impl Watch {
         uid: &str,
         kept: &[String],
     ) -> Option<Hold> {
-        if state.injectors.is_empty() || !self.orders_injectors(cx, node) {
+        if state.injectors.is_empty() {
             return None;
         }
 
@@ -227,8 +227,8 @@ impl Watch {
         Some(Hold::ForClient(reason.awaiting(Awaited::Applications)))
     }
 
-    pub(super) fn orders_injectors(&self, cx: &Context, node: &str) -> bool {
-        args::is_true(cx, "orders_injectors") && !self.settings.only_warns_at(node)
+    pub(super) fn orders_injectors(&self, drain: &DrainArgs, node: &str) -> bool {
+        drain.orders_injectors && !self.settings.only_warns_at(node)
     }
 }
 

@@ -46,7 +46,7 @@ impl Watch {
             && cluster.returned.get_or_insert_with(returned_by_verb).contains(&node.name);
 
         let mut wanted = Vec::new();
-        let may_exclude = may_mark && self.is_mark_on(&node.name, "marks_for_balancers");
+        let may_exclude = may_mark && self.is_mark_on(&node.name, |drain| drain.marks_for_balancers);
         let balancers = self.balancers(&mut cluster.balancers).await?;
         let mut traffic = self.traffic_at_turn(node, balancers, may_exclude).await?;
         if traffic == Some(Traffic::Excluded) {
@@ -57,7 +57,7 @@ impl Watch {
         }
 
         // Keep autoscalers from deleting the node while it is empty.
-        if may_mark && self.is_mark_on(&node.name, "marks_for_autoscalers") {
+        if may_mark && self.is_mark_on(&node.name, |drain| drain.marks_for_autoscalers) {
             if cluster.has_autoscaler.is_none() {
                 cluster.has_autoscaler = Some(self.has_autoscaler().await?);
             }
@@ -75,9 +75,9 @@ impl Watch {
     }
 
     /// Returns false if an argument of a node's drain turns a mark off.
-    fn is_mark_on(&self, node: &str, argument: &str) -> bool {
+    fn is_mark_on(&self, node: &str, is_on: fn(DrainArgs) -> bool) -> bool {
         let mut steps = self.drains.iter().filter(|(_, drained)| *drained == node);
-        steps.all(|(step, _)| self.plan.step(*step).args.get(argument) != Some(&Value::Bool(false)))
+        steps.all(|(step, _)| DrainArgs::of_step(self.plan.step(*step)).is_none_or(is_on))
     }
 
     /// Returns whether Cluster Autoscaler runs. That of a provider has no pod in the cluster, but writes its status there.

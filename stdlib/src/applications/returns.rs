@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::Kind;
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 use k8s_openapi::api::core::v1::Pod;
@@ -33,10 +32,10 @@ const PASS_AGE: Duration = Duration::from_secs(60);
 const LIST_WAIT: Duration = Duration::from_secs(60);
 
 /// A test, as its argument of `drain` and its name in `turn_off`.
-type Switch = (&'static str, &'static str);
+type Switch = (fn(DrainArgs) -> bool, &'static str);
 
-const ADMISSION_TEST: Switch = ("tests_admission", "admission_test");
-const IMAGE_PULL: Switch = ("pulls_images", "image_pull");
+const ADMISSION_TEST: Switch = (|drain| drain.tests_admission, "admission_test");
+const IMAGE_PULL: Switch = (|drain| drain.pulls_images, "image_pull");
 
 /// The last dry run of a workload.
 pub(super) struct Tested {
@@ -58,10 +57,7 @@ impl Tested {
 
 /// Returns whether a drain has a test. The drain of a user or a provider has no argument for it.
 fn is_on(plan: &Plan, drain: &Step, (argument, name): Switch) -> bool {
-    if drain.kind == Kind::Drain {
-        return drain.args.get(argument) == Some(&Value::Bool(true));
-    }
-    !plan.turns_off(name)
+    DrainArgs::of_step(drain).map_or_else(|| !plan.turns_off(name), argument)
 }
 
 /// Returns the nodes whose workloads get a dry run, each with its first drain.

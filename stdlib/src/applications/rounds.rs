@@ -184,7 +184,7 @@ impl Watch {
         if !self.state().has_budgets {
             self.read_budgets().await?;
         }
-        if self.orders_injectors(cx, node) {
+        if self.orders_injectors(&DrainArgs::of(cx)?, node) {
             self.read_injectors().await?;
         }
         Ok(self.state().order(node, uids, self.now()))
@@ -215,18 +215,24 @@ impl Watch {
             self.read_controllers(&[index], Moment::Eviction).await?;
         }
 
+        let drain = DrainArgs::of(cx)?;
         let (decision, version) = {
             let mut state = self.state();
             let now = self.now();
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
             // If kup only warns at this node, the drain does not wait, except for a new pod that kup itself asks for.
-            let decision = match state.decide(uid, args::is_true(cx, "surge"), now) {
+            let decision = match state.decide(uid, drain.surge, now) {
                 Answer::Surge => Answer::Surge,
                 decision if is_replaced || !self.settings.only_warns_at(node) => decision,
                 _ => Answer::Evict,
             };
-            let decision = match self.injector_hold(&mut state, cx, node, uid, kept) {
+            let hold = if self.orders_injectors(&drain, node) {
+                self.injector_hold(&mut state, cx, node, uid, kept)
+            } else {
+                None
+            };
+            let decision = match hold {
                 Some(hold) => Answer::Injector(hold),
                 None => decision,
             };

@@ -1,10 +1,17 @@
 //! Reads the arguments of a step as Rust types. The checker has already verified the types, so a
 //! wrong type is a bug in kup. It still only fails the step, and does not crash the run.
+//!
+//! A verb may read its own arguments by name with the functions here. If other code needs them too, they are a struct in `verbs.rs`.
+
+mod typed;
+pub(crate) mod verbs;
 
 use std::path::PathBuf;
 
 use engine::local_path;
 
+pub use self::typed::{ArgsStruct, VerbArgs, verify};
+pub use self::verbs::*;
 use crate::basics::*;
 
 fn wrong(name: &str, wanted: &str) -> Failure {
@@ -84,11 +91,6 @@ pub fn is(cx: &Context, name: &str, word: &str) -> bool {
 /// Returns whether an argument is `true`.
 pub fn is_true(cx: &Context, name: &str) -> bool {
     cx.args.get(name) == Some(&Value::Bool(true))
-}
-
-/// Returns whether a step that `turn_off` can name is on. The plans of older versions do not have its argument.
-pub(crate) fn is_on(cx: &Context, name: &str) -> bool {
-    cx.args.get(name) != Some(&Value::Bool(false))
 }
 
 /// Reads an optional secret. Its content may only be passed to the standard input of a command.

@@ -32,7 +32,9 @@ fn has_other_server(cx: &Context, component: &str) -> bool {
 
 fn needs_closing(cx: &Context, component: &str, state: &State) -> bool {
     let has_delay = state.flags.get(DELAY).is_some_and(|delay| !["0", "0s"].contains(&delay.as_str()));
-    has_other_server(cx, component) && !has_delay && args::is_on(cx, "closes_port")
+    has_other_server(cx, component)
+        && !has_delay
+        && RestartComponentArgs::of(cx).or_log().is_some_and(|restart| restart.closes_port)
 }
 
 /// Returns a warning if kup cannot take a component out of its load balancer.

@@ -21,7 +21,7 @@ struct Handle {
 #[async_trait]
 impl Action for Soak {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let time = args::duration(cx, "time")?;
+        let time = SoakArgs::of(cx)?.time;
         if cx.timeout <= time {
             let timeout = duration_value(cx.timeout);
             let time = duration_value(time);
@@ -33,7 +33,7 @@ impl Action for Soak {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let end = cx.ports.clock.wall() + args::duration(cx, "time")?;
+        let end = cx.ports.clock.wall() + SoakArgs::of(cx)?.time;
         self.poll(cx, &handle::write(&Handle { until: end.as_millis() as u64 })).await
     }
 

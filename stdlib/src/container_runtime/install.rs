@@ -151,7 +151,7 @@ impl InstallProgram {
 
         let available = self.0.packages(host).await?.available(std::slice::from_ref(name)).await?;
         let mut text = installed.choose(&available).map_or(goal, |package| package.release().to_string());
-        if args::is_on(cx, "keeps_limits")
+        if InstallRuntimeArgs::of(cx)?.keeps_limits
             && limits::of_open_files(cx, host, installed.program).await?.is_some()
         {
             text += ", with the old limit of open files in a drop-in";
@@ -166,7 +166,7 @@ impl InstallProgram {
         self.0.keep(cx, &packages, &installation::replaced(&exact, before)?).await?;
 
         let mut drop_in = None;
-        if self.0 == Subject::Runtime && args::is_on(cx, "keeps_limits") {
+        if self.0 == Subject::Runtime && InstallRuntimeArgs::of(cx)?.keeps_limits {
             let UndoState { release, .. } = handle::read(before)?;
             let unit = runtime_of(host)?.unit();
             limits::keep(cx, host, unit, drop_in.insert(limits::drop_in(unit, &release))).await?;

@@ -153,7 +153,7 @@ async fn check_limits(
 ) -> Result<()> {
     let Some(limit) = limits::of_open_files(cx, host, installed.program).await? else { return Ok(()) };
 
-    if args::is_on(cx, "keeps_limits") {
+    if InstallRuntimeArgs::of(cx)?.keeps_limits {
         let path = limits::drop_in(installed.program, &installed.release);
         findings.note(format!(
             "containers keep their limit of open files: if the new package lacks `{limit}`, kup writes it to {path}. \

@@ -66,7 +66,7 @@ impl Replacement {
             let Some(first) = nodes.first() else { continue };
 
             let known = PROVIDERS.iter().find(|(label, _)| first.labels.contains_key(*label));
-            let is_forced = step.args.get("force").and_then(Value::as_text) == Some("allow");
+            let is_forced = EksNodeGroupArgs::of_step(step).is_some_and(|eks| eks.force == Force::Allow);
             all.provider =
                 known.map(|(_, known)| Provider { deletes_pods: known.deletes_pods || is_forced, ..*known });
             all.groups.push((step.clone(), nodes.iter().map(|node| node.name.clone()).collect()));

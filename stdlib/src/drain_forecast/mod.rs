@@ -45,6 +45,7 @@ use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
 use crate::applications::gates::Found;
 use crate::applications::{Controller, has_autoscaler_status};
+use crate::args::{DrainArgs, Permission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
@@ -109,17 +110,15 @@ pub struct DrainStep {
 impl DrainStep {
     /// Reads the options of a step that drains a node which comes back.
     fn of(step: &Step) -> DrainStep {
-        // The command of a user has its own options, and probably evicts all pods.
-        let deletes =
-            |option: &str| step.args.get(option).and_then(Value::as_text).is_none_or(|word| word == "delete");
+        let drain = DrainArgs::of_planned(step);
         DrainStep {
             step: step.key.clone(),
-            emptydir: deletes("emptydir"),
-            unmanaged: deletes("unmanaged"),
+            emptydir: drain.emptydir == Permission::Delete,
+            unmanaged: drain.unmanaged == Permission::Delete,
             has_rounds: step.kind == Kind::Drain,
-            orders_injectors: step.args.get("orders_injectors") == Some(&Value::Bool(true)),
-            surge: step.args.get("surge") == Some(&Value::Bool(true)),
-            grace: drain::grace(&step.args),
+            orders_injectors: drain.orders_injectors,
+            surge: drain.surge,
+            grace: drain.grace_seconds(),
             timeout: step.timeout,
             leaves: false,
         }
@@ -415,7 +414,7 @@ async fn controllers(kube: &kube::Client) -> Result<HashMap<String, Controller>>
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
 fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> HashSet<&'t str> {
-    let is_command = |step: &Step| matches!(step.action.as_str(), "run command" | "run script");
+    let is_command = |step: &Step| step.kind == Kind::Command;
     let first = started.iter().position(|(_, id)| is_command(plan.step(*id))).unwrap_or(started.len());
     let later: HashSet<&str> =
         started.iter().skip(first + 1).map(|(_, id)| plan.step(*id).key.as_str()).collect();

@@ -25,11 +25,7 @@ pub struct Recipients {
 
 impl Recipients {
     /// Returns the encryption for the public keys in the argument `encrypt_to`, or `None` if there are none.
-    pub(crate) fn of(cx: &Context) -> Result<Option<Recipients>> {
-        if !cx.args.contains_key("encrypt_to") {
-            return Ok(None);
-        }
-        let named = args::words(cx, "encrypt_to")?;
+    pub(crate) fn of(named: &[String]) -> Result<Option<Recipients>> {
         let keys = named.iter().map(|key| {
             key.trim().parse::<Recipient>().map_err(|why| {
                 let (text, hint) = match key.trim().to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
@@ -108,15 +104,12 @@ pub(crate) fn decrypt(content: &[u8], keys: &str) -> Result<Vec<u8>, String> {
 #[cfg(test)]
 mod tests {
     use age::secrecy::ExposeSecret;
-    use dsl::value::Value;
     use runtime::port::encrypt;
 
     use super::*;
-    use crate::testing::fixture::Fixture;
 
     fn seal(keys: &[String]) -> Result<Option<Recipients>> {
-        let keys = keys.iter().map(|key| Value::Text(key.clone())).collect();
-        Recipients::of(&Fixture::default().step(&[("encrypt_to", Value::List(keys))]))
+        Recipients::of(keys)
     }
 
     #[tokio::test]

@@ -31,7 +31,7 @@ pub(crate) enum SaveEtcd {
 impl Action for SaveEtcd {
     async fn check(&self, cx: &Context) -> Result<Check> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
-        let into = local_path(cx, Recipients::of(cx)?.as_ref())?;
+        let (into, _) = destination(cx)?;
         let here = Host::here(cx);
         let path = into.display().to_string();
         if is_copied(&here, &path).await? {
@@ -97,11 +97,12 @@ async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, revision: u64) -> Re
             Status { revision, ..Status::default() }
         }
     };
-    let tool = tool.filter(|_| args::is_true(cx, "tested"));
+    let tool = if EtcdSnapshotArgs::of(cx)?.tested { tool } else { None };
     if let Some(tool) = tool {
         test(etcd, tool, paths, &status).await?;
     }
-    let CopiedSnapshot { path, sha256, size } = copy(cx, host, paths.file, Recipients::of(cx)?).await?;
+    let (into, seal) = destination(cx)?;
+    let CopiedSnapshot { path, sha256, size } = copy(cx, host, paths.file, &into, seal).await?;
     Ok(record([
         ("path", Value::Text(path)),
         ("sha256", Value::Text(sha256)),
@@ -197,9 +198,14 @@ pub struct CopiedSnapshot {
 
 /// Copies a snapshot from its node to the local machine, and encrypts it if the step has a public
 /// key. Compares the received data with the hash of the original.
-pub async fn copy(cx: &Context, host: &Host, file: &str, seal: Option<Recipients>) -> Result<CopiedSnapshot> {
-    let into = local_path(cx, seal.as_ref())?;
-    let copied = fetch(cx, host, file, &into, seal).await?;
+pub async fn copy(
+    cx: &Context,
+    host: &Host,
+    file: &str,
+    into: &Path,
+    seal: Option<Recipients>,
+) -> Result<CopiedSnapshot> {
+    let copied = fetch(cx, host, file, into, seal).await?;
 
     // This file has the format of `sha256sum -c`. It is written last, so a snapshot that has it is verified.
     let CopiedSnapshot { path, sha256, .. } = &copied;
@@ -234,11 +240,13 @@ pub async fn fetch(
     Ok(CopiedSnapshot { path, sha256, size })
 }
 
-/// Returns the path of this step's snapshot on the local machine, with the ending of an encrypted file if there is a public key.
-fn local_path(cx: &Context, seal: Option<&Recipients>) -> Result<PathBuf> {
-    let mut path = target(cx)?.into_os_string();
+/// Returns the local path of this step's etcd snapshot, and the keys that encrypt it.
+fn destination(cx: &Context) -> Result<(PathBuf, Option<Recipients>)> {
+    let EtcdSnapshotArgs { into, encrypt_to, .. } = EtcdSnapshotArgs::of(cx)?;
+    let seal = Recipients::of(&encrypt_to)?;
+    let mut path = target(cx, &into)?.into_os_string();
     path.push(if seal.is_some() { ENDING } else { "" });
-    Ok(path.into())
+    Ok((path.into(), seal))
 }
 
 /// Returns whether there is a verified snapshot at a path on the local machine.
@@ -249,9 +257,9 @@ pub async fn is_copied(here: &Host, path: &str) -> Result<bool> {
 }
 
 /// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file.
-pub fn target(cx: &Context) -> Result<PathBuf> {
+pub fn target(cx: &Context, into: &str) -> Result<PathBuf> {
     let file = file_name(&cx.inventory, &cx.run_id, &Host::of(cx)?.name, &cx.key);
-    Ok(args::path(cx, "into")?.join(file))
+    Ok(engine::local_path(&cx.playbook_dir, into).map_err(Failure::last)?.join(file))
 }
 
 /// Returns the name of a snapshot. It contains the step: a run may save a snapshot before each minor release, and must not
@@ -328,14 +336,19 @@ mod tests {
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"))
     }
 
-    fn tested() -> (&'static str, Value) {
-        ("tested", Value::Bool(true))
+    fn arguments(tested: bool, keys: &[&str]) -> [(&'static str, Value); 3] {
+        let keys = keys.iter().map(|key| Value::Text(key.to_string())).collect();
+        [
+            ("into", Value::Path("./snapshots".into())),
+            ("encrypt_to", Value::List(keys)),
+            ("tested", Value::Bool(tested)),
+        ]
     }
 
     #[tokio::test]
     async fn tests_a_snapshot_with_a_restore() {
         let fixture = restorable(Fixture::default(), "300000000", r#"{"revision":92,"totalKey":6}"#);
-        let value = perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), tested()])).await.unwrap();
+        let value = perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(true, &[]))).await.unwrap();
         assert_eq!(value.get("tested"), Some(&Value::Bool(true)));
         let sent = fixture.sent();
         let lines: Vec<&str> = sent.lines().skip_while(|line| !line.starts_with("df ")).take(5).collect();
@@ -358,7 +371,7 @@ mod tests {
         let fixture = member(Fixture::default(), "{}", true, false)
             .says(&format!("{CTL} endpoint status -w json"), own)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
-        let cx = fixture.step(&[into()]);
+        let cx = fixture.step(&arguments(false, &[]));
         assert!(perform(&SaveEtcd::Snapshot, &cx).await.is_err());
         let value = perform(&SaveEtcd::Backup, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
@@ -367,7 +380,7 @@ mod tests {
     #[tokio::test]
     async fn rejects_a_bad_restore_and_checks_the_free_space() {
         let other = restorable(Fixture::default(), "300000000", r#"{"revision":91,"totalKey":6}"#);
-        let failure = perform(&SaveEtcd::Snapshot, &other.step(&[into(), tested()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &other.step(&arguments(true, &[]))).await.unwrap_err();
         assert_eq!(
             failure.message,
             "after a test restore, the snapshot has 6 keys at revision 91, not 7 at 92"
@@ -376,7 +389,7 @@ mod tests {
         assert!(sent.ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")), "{sent}");
         assert!(!sent.contains("fetch"));
         let full = restorable(Fixture::default(), "200000000", r#"{"revision":92,"totalKey":6}"#);
-        let failure = perform(&SaveEtcd::Snapshot, &full.step(&[into(), tested()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &full.step(&arguments(true, &[]))).await.unwrap_err();
         assert!(failure.hint.values().eq([("tested", "false")]), "{failure:?}");
         assert!(!full.sent().contains("snapshot restore"));
     }
@@ -384,7 +397,6 @@ mod tests {
     #[tokio::test]
     async fn compares_an_encrypted_snapshot_with_the_original() {
         let key = age::x25519::Identity::generate().to_public().to_string();
-        let to = ("encrypt_to", Value::List(vec![Value::Text(key)]));
         let of_it = "16c3b6be5db7ea6a4cb1b9ee5d2df3a0e6ad2ad9a5ea0b1fe2ac5ae1c46e0f4f";
         let fixture = member(
             Fixture::default().says(&format!("sha256sum {FILE}"), &format!("{}  x\n", hash::of(b"snapshot"))),
@@ -393,7 +405,7 @@ mod tests {
             true,
         )
         .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
-        let cx = fixture.step(&[into(), to.clone()]);
+        let cx = fixture.step(&arguments(false, &[&key]));
         let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("path").and_then(Value::as_text), Some(&*format!("{COPY}.age")));
         assert_eq!(value.get("sha256").and_then(Value::as_text), Some(of_it));
@@ -402,19 +414,16 @@ mod tests {
         // The hashes differ because the data was damaged during the transfer.
         let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
-        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), to])).await.unwrap_err();
+        let failure =
+            perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(false, &[&key]))).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-    }
-
-    fn into() -> (&'static str, Value) {
-        ("into", Value::Path("./snapshots".into()))
     }
 
     #[tokio::test]
     async fn verifies_a_snapshot_on_the_node_and_after_the_copy() {
         let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
-        let cx = fixture.step(&[into()]);
+        let cx = fixture.step(&arguments(false, &[]));
         let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
         assert_eq!(
@@ -443,7 +452,7 @@ mod tests {
     }
 
     async fn refused(fixture: Fixture) -> Failure {
-        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(false, &[]))).await.unwrap_err();
         assert!(!fixture.sent().contains("snapshot save"));
         failure
     }
@@ -471,7 +480,7 @@ mod tests {
         );
         // The last response to a command is repeated, so the response for the empty snapshot must come first.
         let fixture = member(empty, "{}", false, true);
-        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into()])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(false, &[]))).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(fixture.sent().ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")));
     }
@@ -481,7 +490,7 @@ mod tests {
         let other = HASH.replace('e', "f");
         let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{other}  x\n"));
-        let cx = fixture.step(&[into()]);
+        let cx = fixture.step(&arguments(false, &[]));
         assert_eq!(perform(&SaveEtcd::Snapshot, &cx).await.unwrap_err().class, Class::Transient);
         assert_eq!(fixture.content(&format!("{COPY}.sha256")), None);
     }
@@ -494,7 +503,7 @@ mod tests {
             .file("/etc/kubernetes/manifests/etcd.yaml", manifest)
             .says("df --output=avail -B1 /new", "Avail\n300000000\n")
             .says("sha256sum /new/kup-r1.db", &format!("{HASH}  x\n"));
-        perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), tested()])).await.unwrap();
+        perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(true, &[]))).await.unwrap();
         let sent = fixture.sent();
         assert!(sent.contains("fetch /new/kup-r1.db ") && sent.contains("rm -rf /new/kup-r1.db "), "{sent}");
     }

@@ -1,29 +1,37 @@
 //! Saves SQLite, which k3s has instead of etcd, while it runs. k3s has no command for this, and nodes have no `sqlite3`.
 //! <https://docs.k3s.io/datastore/backup-restore>, <https://www.sqlite.org/fileformat2.html#walformat>
 
+use std::path::Path;
+
 use crate::basics::*;
 use crate::etcd::snapshot::{self, CopiedSnapshot};
 use crate::host::{Host, failure};
 use crate::scripts;
 
 /// Copies a database and its write-ahead log to the local machine.
-pub async fn save(cx: &Context, host: &Host, database: &str) -> Result<CopiedSnapshot> {
+pub async fn save(cx: &Context, host: &Host, database: &str, into: &Path) -> Result<CopiedSnapshot> {
     let copy = format!("{database}.kup-{}", cx.run_id);
-    let saved = save_through(cx, host, database, &copy).await;
+    let saved = save_through(cx, host, database, &copy, into).await;
     if let Err(failure) = host.change(&["rm", "-f", &copy, &log(&copy)]).await {
         warn_in_step(format!("the datastore copy {copy} may remain on {}: {failure}", host.name));
     }
     saved
 }
 
-async fn save_through(cx: &Context, host: &Host, database: &str, copy: &str) -> Result<CopiedSnapshot> {
+async fn save_through(
+    cx: &Context,
+    host: &Host,
+    database: &str,
+    copy: &str,
+    into: &Path,
+) -> Result<CopiedSnapshot> {
     let output = host.run(Command::change(scripts::COPY_SQLITE.argv(&[database, copy]))).await?;
     failure::expect("the copy of SQLite", output)?;
 
     // The database comes last, because its hash marks the backup as complete.
-    let into = log(&snapshot::target(cx)?.display().to_string());
-    snapshot::fetch(cx, host, &log(copy), into.as_ref(), None).await?;
-    snapshot::copy(cx, host, copy, None).await
+    let local_log = log(&into.display().to_string());
+    snapshot::fetch(cx, host, &log(copy), local_log.as_ref(), None).await?;
+    snapshot::copy(cx, host, copy, into, None).await
 }
 
 /// Returns the file in which SQLite looks for the write-ahead log of a database.

@@ -150,9 +150,10 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
 
     // If the pods of an application have failed on a node, only a person knows whether it is repaired.
     let name = args::node_of(cx)?;
+    let TryNodeArgs { tests, .. } = TryNodeArgs::of(cx)?;
     let is_broken = |leftover: &&Leftover| matches!(leftover, Leftover::Cordon { broken: Some(_), .. });
     if let Some(cordon) = leftovers.iter().find(is_broken)
-        && !(args::is_on(cx, "tests") && step::has_failed_test(cx, name).await?)
+        && !(tests && step::has_failed_test(cx, name).await?)
     {
         let hint = format!("repair {name}, and run `kubectl uncordon {name}`; then: kup resume");
         return Err(Failure::last(format!("{name} stays {cordon}")).with_hint(hint));
@@ -168,9 +169,10 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
     }
 
     // The earlier run may have changed the node, and has not seen it pass its test.
-    if args::is_on(cx, "tests") {
+    if tests {
         let handle = history.test.clone().unwrap_or(Value::None);
-        if let Progress::Pending { handle, reason, .. } = TryNode.poll(cx, &handle).await? {
+        let cx = TryNodeArgs { tests, tries_node_ports: true }.given_to(cx);
+        if let Progress::Pending { handle, reason, .. } = TryNode.poll(&cx, &handle).await? {
             history.test = Some(handle);
             return Ok(Next::Follow(reason));
         }
@@ -209,7 +211,7 @@ async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Problem> {
 /// Checks the node once, as `wait healthy` does. Returns `None` when it has been healthy for long enough.
 async fn health(cx: &Context, history: &mut History) -> Problem {
     // An ordinary wait ignores the system pods that were broken before its run. Here, the earlier run may have broken them.
-    let mut cx = cx.clone();
+    let mut cx = WaitHealthyArgs { scope: HealthScope::Node, node: None }.given_to(cx);
     if !cx.inventory.unhealthy.is_empty() {
         Arc::make_mut(&mut cx.inventory).unhealthy.clear();
     }

@@ -1,6 +1,7 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
 //! `docs/control-plane-steps.md` lists them.
 
+use dsl::program::Role;
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::plan::{Plan, Step};
@@ -23,14 +24,23 @@ pub struct Surroundings {
     pub has_autoscaler: bool,
 }
 
-fn steps_with<'p>(plan: &'p Plan, argument: &'p str) -> impl Iterator<Item = &'p Step> {
-    let is_on = move |step: &&Step| step.args.get(argument) == Some(&Value::Bool(true));
-    plan.steps.iter().filter(|step| step.work.is_wanted()).filter(is_on)
+/// Returns the steps with work whose arguments turn something on.
+fn steps_with<A: VerbArgs>(plan: &Plan, is_on: fn(A) -> bool) -> impl Iterator<Item = &Step> {
+    plan.steps.iter().filter(move |step| step.work.is_wanted() && A::of_step(step).is_some_and(is_on))
+}
+
+fn has<A: VerbArgs>(plan: &Plan, is_on: fn(A) -> bool) -> bool {
+    steps_with(plan, is_on).next().is_some()
+}
+
+fn has_on_server<A: VerbArgs>(plan: &Plan, inventory: &Inventory, is_on: fn(A) -> bool) -> bool {
+    let mut nodes = steps_with(plan, is_on).filter_map(|step| inventory.nodes.get(step.node.as_deref()?));
+    nodes.any(|node| node.control_plane)
 }
 
 /// Returns the program that a run of the plan stops to move a virtual address: `keepalived` or `kube-vip`.
 pub async fn address_holder(plan: &Plan, session: &Session) -> Option<String> {
-    steps_with(plan, "hands_over").next()?;
+    steps_with(plan, |leave: LeaveServiceArgs| leave.hands_over).next()?;
     let ports = session.for_probes().ports;
     let servers = session.inventory.nodes.values().filter(|node| node.control_plane);
     service::shared_holder(&Vec::from_iter(servers.map(|node| Host::on(&ports, node)))).await
@@ -38,11 +48,6 @@ pub async fn address_holder(plan: &Plan, session: &Session) -> Option<String> {
 
 /// Describes the steps, each as words that follow "kup". The one that can do most harm comes first.
 pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Vec<String> {
-    let has = |argument: &str| steps_with(plan, argument).next().is_some();
-    let node_of = |step: &Step| inventory.nodes.get(step.node.as_deref()?);
-    let on_server = |argument: &str| {
-        steps_with(plan, argument).any(|step| node_of(step).is_some_and(|node| node.control_plane))
-    };
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
     let members = servers.clone().filter(|node| node.etcd).count();
     let has_other_server = servers.count() > 1;
@@ -57,22 +62,33 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     });
     let has_checkpoints = plan.has_work() && Schedule::of(plan, inventory).is_some();
 
+    let moves_leader = has(plan, |leave: LeaveServiceArgs| leave.moves_leader);
+    let lists_members =
+        has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.lists_members == Some(true));
+    let ends_old_server =
+        has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.ends_old_server);
+    let stops_gracefully =
+        has_on_server(plan, inventory, |restart: KubeletRestartArgs| restart.stops_gracefully);
+    let closes_port = has_on_server(plan, inventory, |restart: RestartComponentArgs| restart.closes_port);
+    let marks_for_balancers = has(plan, |drain: DrainArgs| drain.marks_for_balancers);
+    let marks_for_autoscalers = has(plan, |drain: DrainArgs| drain.marks_for_autoscalers);
+    let keeps_limits =
+        steps_with(plan, |install: InstallRuntimeArgs| install.keeps_limits).any(Step::changes);
+    let tests = plan
+        .steps
+        .iter()
+        .any(|step| step.work.is_wanted() && step.arg(Role::Tests) == Some(&Value::Bool(true)));
+
     let steps = [
-        (has("moves_leader") && members > 1, "moves etcd's leader"),
-        (
-            on_server("lists_members") && has("moves_leader") && members > 2 && is_minor_upgrade,
-            "patches `--etcd-servers`",
-        ),
-        (
-            on_server("stops_gracefully") && has_other_server && is_minor_upgrade,
-            "stops static pods before a new kubelet",
-        ),
-        (on_server("ends_old_server"), "ends old API servers"),
-        (on_server("closes_port") && has_other_server, "closes the port of an API server"),
-        (has("marks_for_balancers") && around.has_balancers, "takes nodes out of load balancers"),
-        (has("marks_for_autoscalers") && around.has_autoscaler, "marks nodes for the autoscaler"),
-        (steps_with(plan, "keeps_limits").any(Step::changes), "keeps the limits of the old runtime"),
-        (has("tests") || (has_checkpoints && !plan.turns_off("node_test")), "starts test pods"),
+        (moves_leader && members > 1, "moves etcd's leader"),
+        (lists_members && moves_leader && members > 2 && is_minor_upgrade, "patches `--etcd-servers`"),
+        (stops_gracefully && has_other_server && is_minor_upgrade, "stops static pods before a new kubelet"),
+        (ends_old_server, "ends old API servers"),
+        (closes_port && has_other_server, "closes the port of an API server"),
+        (marks_for_balancers && around.has_balancers, "takes nodes out of load balancers"),
+        (marks_for_autoscalers && around.has_autoscaler, "marks nodes for the autoscaler"),
+        (keeps_limits, "keeps the limits of the old runtime"),
+        (tests || (has_checkpoints && !plan.turns_off("node_test")), "starts test pods"),
     ];
     let mut all = Vec::from_iter(around.address_holder.iter().map(|holder| format!("stops {holder}")));
     all.extend(steps.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_string()));

@@ -39,7 +39,7 @@ impl Action for Reboot {
         if asked.as_deref().is_some_and(|before| before.trim() != boot) {
             return Ok(done(format!("{} was rebooted", host.name)));
         }
-        if asked.is_none() && !args::is_true(cx, "always") && !needs_reboot(&host).await? {
+        if asked.is_none() && !RebootArgs::of(cx)?.always && !needs_reboot(&host).await? {
             let name = &host.name;
             return Ok(done(format!("nothing on {name} asks for a reboot; `always=true` reboots it anyway")));
         }
@@ -153,22 +153,22 @@ mod tests {
         assert_eq!(Reboot.check(&cx).await, Ok(Check::Done("n1 was rebooted".into())));
         // The reboot was requested, but the boot ID has not changed, so it has not happened.
         let fixture = fixture.file(MARKER, "old-1\n");
-        let cx = fixture.step(&[]);
+        let cx = fixture.step(&[("always", Value::Bool(false))]);
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));
     }
 
     #[tokio::test]
     async fn reboots_only_if_needed_unless_always_is_set() {
         let test = "test -e /var/run/reboot-required";
-        let cx = fixture().ends(test, 1, "", "").step(&[]);
+        let cx = fixture().ends(test, 1, "", "").step(&[("always", Value::Bool(false))]);
         let note = "nothing on n1 asks for a reboot; `always=true` reboots it anyway";
         assert_eq!(Reboot.check(&cx).await, Ok(Check::Done(note.into())));
-        let cx = fixture().says(test, "").step(&[]);
+        let cx = fixture().says(test, "").step(&[("always", Value::Bool(false))]);
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));
     }
 
     async fn with_dnf(fixture: Fixture) -> Result<bool> {
-        let mut cx = fixture.step(&[]);
+        let mut cx = fixture.step(&[("always", Value::Bool(false))]);
         fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         Ok(matches!(Reboot.check(&cx).await?, Check::Needs { .. }))
     }
@@ -205,7 +205,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_host_outside_the_cluster_only_has_to_answer() {
-        let mut cx = Fixture::default().file(BOOT_ID, "new-1\n").step(&[]);
+        let mut cx = Fixture::default().file(BOOT_ID, "new-1\n").step(&[("always", Value::Bool(false))]);
         fixture::node(&mut cx).outside_cluster = true;
         assert_eq!(poll(&cx, &record([("boot", Value::Text("old-1".into()))])).await, "done: boot new");
     }
@@ -227,7 +227,7 @@ mod tests {
         {
             let fixture =
                 fixture().ends("test -e /var/run/reboot-required", 1, "", "").says("ls -A /boot", all);
-            let cx = fixture.file(RELEASE, running).step(&[]);
+            let cx = fixture.file(RELEASE, running).step(&[("always", Value::Bool(false))]);
             assert_eq!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })), wanted, "{running}");
         }
     }

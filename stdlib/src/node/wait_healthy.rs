@@ -36,18 +36,17 @@ enum Scope {
 
 impl Scope {
     fn of(cx: &Context) -> Result<Scope> {
-        match args::optional_text(cx, "scope") {
-            None | Some("node") => Ok(match &cx.node {
+        Ok(match WaitHealthyArgs::of(cx)?.scope {
+            HealthScope::Node => match &cx.node {
                 Some(node) if node.outside_cluster && node.control_plane => Scope::ControlPlane,
                 Some(node) if node.outside_cluster => Scope::Etcd,
                 Some(_) if cx.ports.kube.is_none() => Scope::Host,
                 _ => Scope::Node,
-            }),
-            Some("control_plane") => Ok(Scope::ControlPlane),
-            Some("etcd") => Ok(Scope::Etcd),
-            Some("cluster") => Ok(Scope::Cluster),
-            Some(other) => Err(Failure::last(format!("kup cannot wait for `{other}`"))),
-        }
+            },
+            HealthScope::ControlPlane => Scope::ControlPlane,
+            HealthScope::Etcd => Scope::Etcd,
+            HealthScope::Cluster => Scope::Cluster,
+        })
     }
 
     /// Returns how many checks in a row must succeed, and the time between their starts.

@@ -20,19 +20,19 @@ pub(crate) struct TryNewNode;
 #[async_trait]
 impl Action for TryNewNode {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        if !args::is_on(cx, "tests") {
+        if !TryNewNodeArgs::of(cx)?.tests {
             return Ok(done("`turn_off` leaves the test out"));
         }
         Ok(needs("", ""))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let reason = format!("testing a new node of {}", args::text(cx, "group")?);
+        let reason = format!("testing a new node of {}", TryNewNodeArgs::of(cx)?.group);
         Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let group = args::text(cx, "group")?;
+        let TryNewNodeArgs { group, .. } = TryNewNodeArgs::of(cx)?;
         let now = Arc::new(inventory::cluster(&api::client(&cx.ports)?).await?);
 
         // A provider can keep the name of a node, so a new version also shows a new node.

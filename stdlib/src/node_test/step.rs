@@ -20,7 +20,7 @@ pub(crate) struct TryNode;
 #[async_trait]
 impl Action for TryNode {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        if !args::is_on(cx, "tests") {
+        if !TryNodeArgs::of(cx)?.tests {
             return Ok(done("`turn_off` leaves the test out"));
         }
         if cx.ports.kube.is_none() || node_of(cx)?.outside_cluster {

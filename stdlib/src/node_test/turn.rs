@@ -2,10 +2,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Property, Role};
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 
+use crate::args::{InstallRuntimeArgs, TryNewNodeArgs, TryNodeArgs, VerbArgs};
 use crate::basics::*;
 
 /// What a plan does with one node.
@@ -40,24 +41,22 @@ pub(super) struct Asked {
 }
 
 /// Returns the node group of which a step tests a new node.
-fn tested_group(step: &Step) -> Option<&str> {
-    if step.action == "try new node" && step.args.get("tests") != Some(&Value::Bool(false)) {
-        return step.args.get("group")?.as_text();
-    }
-    None
+fn tested_group(step: &Step) -> Option<String> {
+    TryNewNodeArgs::of_step(step).filter(|test| test.tests).map(|test| test.group)
 }
 
-/// Returns whether a test may connect to NodePorts. The plan of an older version has not announced this.
+/// Returns whether a test may connect to NodePorts.
 pub(super) fn tries_node_ports(step: &Step) -> bool {
-    step.args.get("tries_node_ports") == Some(&Value::Bool(true))
+    TryNodeArgs::of_step(step).is_some_and(|test| test.tries_node_ports)
 }
 
 /// Returns the turn of each node and of each node group that a plan tests.
 pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
     let mut turns: HashMap<String, Turn> = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
-        if let Some(node) = step.tested_node().filter(|_| !step.is_turned_off()).or(tested_group(step)) {
-            let turn = turns.entry(node.to_string()).or_default();
+        let node = step.tested_node().filter(|_| !step.is_turned_off());
+        if let Some(name) = node.map(str::to_string).or_else(|| tested_group(step)) {
+            let turn = turns.entry(name).or_default();
             turn.last_test = Some(id);
             turn.tries_node_ports |= tries_node_ports(step);
             turn.is_always_tested |= step.follows.is_empty();
@@ -74,15 +73,13 @@ pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
 
 impl Turn {
     fn add(&mut self, step: &Step) {
-        let action = step.action.as_str();
-        self.may_restart_runtime |= step.is_custom()
-            || Name::Kernel.is_in(&step.ensures)
-            || matches!(action, "restart runtime" | "os upgrade");
+        self.may_restart_runtime |=
+            step.is_custom() || Name::Kernel.is_in(&step.ensures) || step.has(Property::RestartsRuntime);
 
         let asked = &mut self.asked;
-        asked.kubelet |= matches!(action, "write kubelet configuration" | "restore kubelet configuration");
-        asked.static_pods |= matches!(action, "write static pods" | "restore static pods");
-        asked.limits |= step.args.get("keeps_limits") == Some(&Value::Bool(false));
+        asked.kubelet |= step.has(Property::ConfiguresKubelet);
+        asked.static_pods |= step.has(Property::WritesStaticPods);
+        asked.limits |= InstallRuntimeArgs::of_step(step).is_some_and(|install| !install.keeps_limits);
         if !step.is_custom() {
             return;
         }
@@ -91,7 +88,7 @@ impl Turn {
             step.kind == Kind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
 
         // The plan does not have the text of a script.
-        let is_script = action == "run script";
+        let is_script = step.arg(Role::Script).is_some();
         for text in step.args.values().filter_map(Value::as_text) {
             asked.kubelet |= is_script || text.contains("/kubelet");
             asked.runtime |= is_script || text.contains("/etc/containerd");

@@ -219,11 +219,12 @@ async fn extras(cx: &Context, expected: &Facts, is_unchanged: bool) -> Result<Ex
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
     let mut node_ports = Vec::new();
-    if let Some(tried) = expected.get(NODE_PORT).filter(|_| args::is_on(cx, "tries_node_ports")) {
+    let tries_node_ports = TryNodeArgs::of(cx)?.tries_node_ports;
+    if tries_node_ports && let Some(tried) = expected.get(NODE_PORT) {
         // The port of a deleted Service can belong to a database by now.
         node_ports.extend(recent::node_ports(cx).await?.iter().flatten().cloned());
         node_ports.retain(|port| tried.contains_key(&port.number));
-    } else if is_unchanged && args::is_on(cx, "tries_node_ports") {
+    } else if tries_node_ports && is_unchanged {
         match &*recent::node_ports(cx).await? {
             Some(exposed) => node_ports.extend(exposed.iter().take(ports::MOST).cloned()),
             None => warn_in_step("kup may not list Services, so it has not tested NodePorts".into()),

@@ -29,14 +29,14 @@ fn is_locked(host: &Host) -> bool {
 /// Returns the package manager of a node. On Amazon Linux, it uses the release that the step names.
 pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Packages<'a>> {
     let mut packages = Packages::of(host).await?;
-    let release = args::optional_text(cx, "release").filter(|_| is_locked(host));
+    let release = OsUpgradeArgs::of(cx)?.release.filter(|_| is_locked(host));
     packages.options.extend(release.map(|release| format!("--releasever={release}")));
     Ok(packages)
 }
 
 /// Returns a warning if a newer release of Amazon Linux exists, and the step does not name one.
 pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Finding>> {
-    if !is_locked(host) || args::optional_text(cx, "release").is_some() {
+    if !is_locked(host) || OsUpgradeArgs::of(cx)?.release.is_some() {
         return Ok(None);
     }
     Ok(dnf::newer_amazon_release(host).await?.map(|newest| {

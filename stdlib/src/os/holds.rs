@@ -9,11 +9,10 @@ use crate::verb::*;
 /// Returns the packages that the command of the upgrade must leave out, or the finding that prevents it. kup cannot tell a script
 /// to leave out a package.
 pub(super) fn to_leave_out(
-    cx: &Context,
     packages: &Packages<'_>,
     updates: &Updates,
+    has_script: bool,
 ) -> Result<Vec<String>, Box<Finding>> {
-    let has_script = args::optional_text(cx, "script").is_some();
     let (mut except, loose): (Vec<String>, Vec<String>) =
         updates.kubernetes.iter().cloned().partition(|name| !has_script && is_rancher(name));
     if !loose.is_empty() {
@@ -57,7 +56,8 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
     }
 
     let updates = Updates::of(&packages).await?;
-    if let Err(finding) = to_leave_out(cx, &packages, &updates) {
+    let has_script = OsUpgradeArgs::of(cx)?.script.is_some();
+    if let Err(finding) = to_leave_out(&packages, &updates, has_script) {
         findings.refuse(*finding);
         return Ok(findings);
     }

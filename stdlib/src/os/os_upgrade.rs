@@ -33,7 +33,7 @@ impl Action for OsUpgrade {
             let summary = format!("no package of {} waits for an update", host.name);
             return findings.conclude(summary, "").map(Check::Done);
         }
-        if args::optional_text(cx, "script").is_some() {
+        if OsUpgradeArgs::of(cx)?.script.is_some() {
             run_script::read(cx, "script").await?;
         }
 
@@ -53,13 +53,13 @@ impl Action for OsUpgrade {
             return Ok(background::started(cx, &handle::add(&unit, &Handle { before }), &host, WHAT));
         }
 
-        let script = args::optional_text(cx, "script");
+        let script = OsUpgradeArgs::of(cx)?.script;
         let mut updates = Updates::of(&packages).await?;
         if script.is_some() && cx.accepted.contains(&UNHELD_PACKAGES.on(&host.name, "").name()) {
             // The plan has named the new version of the runtime, and the user answers for the script.
             updates.runtimes.clear();
         }
-        let except = match holds::to_leave_out(cx, &packages, &updates) {
+        let except = match holds::to_leave_out(&packages, &updates, script.is_some()) {
             Ok(except) => except,
             Err(finding) => return Err(Failure::last(finding.text.clone()).with_hint(finding.hint.clone())),
         };

@@ -18,14 +18,15 @@ impl Action for EnsurePackages {
         let host = Host::of(cx)?;
         let packages = of_user(&host).await?;
         let open = open_names(cx, &packages).await?;
-        let (now, then) = states(cx);
+        let wanted = EnsurePackagesArgs::of(cx)?;
+        let (now, then) = states(wanted.installed);
         if open.is_empty() {
-            return Ok(done(format!("{}: {then}", names(cx)?.join(", "))));
+            return Ok(done(format!("{}: {then}", wanted.names.join(", "))));
         }
 
         // dpkg forgets the hold of a removed package, and a lock of zypper would block the undo. dnf's locks do neither.
         let mut held = Vec::new();
-        if !args::is_true(cx, "installed") && host.packages() != Some(PackageManager::Dnf) && !cx.is_plan() {
+        if !wanted.installed && host.packages() != Some(PackageManager::Dnf) && !cx.is_plan() {
             held = if_available(packages.held(&open).await)?.unwrap_or_default();
         }
         let undo_state = if held.is_empty() { Value::None } else { record([("held", texts(&held))]) };
@@ -44,7 +45,7 @@ impl Action for EnsurePackages {
             write_list(cx, &packages, "before").await?;
         }
 
-        let command = if args::is_true(cx, "installed") {
+        let command = if EnsurePackagesArgs::of(cx)?.installed {
             // A broken repository of another vendor only matters if the installation fails.
             if let Err(failure) = packages.update_all().await
                 && failure.is_busy()
@@ -71,7 +72,8 @@ impl Action for EnsurePackages {
             if open.is_empty() {
                 return Ok(Progress::Done(Value::None));
             }
-            let text = format!("{} is still {} on {}", open.join(", "), states(cx).0, host.name);
+            let (before, _) = states(EnsurePackagesArgs::of(cx)?.installed);
+            let text = format!("{} is still {before} on {}", open.join(", "), host.name);
             Err(Failure::last(text)
                 .with_hint("write the name of the package itself, and not a name that it provides"))
         })
@@ -124,7 +126,7 @@ impl Action for EnsurePackages {
 /// Names the package that is missing or in the way. The error of apt does not.
 async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> Failure {
     if failure.class == Class::Final
-        && args::is_true(cx, "installed")
+        && EnsurePackagesArgs::of(cx).or_log().is_some_and(|wanted| wanted.installed)
         && let Some(open) = open_names(cx, packages).await.or_log()
         && let Some(refusals) = packages.tool.try_install(packages, &open, false).await.or_log()
         && let Some(refusal) = refusals.first()
@@ -143,16 +145,12 @@ fn format(packages: &Packages<'_>) -> Format {
 }
 
 /// Returns the words for the state before the step and after it.
-fn states(cx: &Context) -> (&'static str, &'static str) {
-    if args::is_true(cx, "installed") {
-        ("not installed", "installed")
-    } else {
-        ("installed", "not installed")
-    }
+fn states(installs: bool) -> (&'static str, &'static str) {
+    if installs { ("not installed", "installed") } else { ("installed", "not installed") }
 }
 
-pub(super) fn names(cx: &Context) -> Result<Vec<String>> {
-    let names = args::words(cx, "names")?;
+pub(super) fn names(wanted: &EnsurePackagesArgs) -> Result<Vec<String>> {
+    let names = wanted.names.clone();
     for name in &names {
         let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "._+-".contains(c));
@@ -174,14 +172,13 @@ pub(super) fn names(cx: &Context) -> Result<Vec<String>> {
 
 /// Returns the packages that are not as the step wants them.
 async fn open_names(cx: &Context, packages: &Packages<'_>) -> Result<Vec<String>> {
-    let mut names = names(cx)?;
+    let wanted = EnsurePackagesArgs::of(cx)?;
+    let mut names = names(&wanted)?;
     if names.is_empty() {
         return Ok(names);
     }
     let installed = packages.installed(&names).await?;
-    names.retain(|name| {
-        installed.iter().any(|package| package.name == *name) != args::is_true(cx, "installed")
-    });
+    names.retain(|name| installed.iter().any(|package| package.name == *name) != wanted.installed);
     Ok(names)
 }
 

@@ -1,7 +1,7 @@
 //! Tries the `ensure packages` steps of a plan as dry runs, so that a mistyped or conflicting package stops the run before
 //! any drain. A step cannot check this itself, because the answer depends on the steps before it.
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Property, Role};
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
@@ -60,11 +60,11 @@ struct Request {
 
 /// Returns the findings, each with its step and whether it prevents the run.
 pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Finding)> {
-    if !plan.steps.iter().any(ensures_packages) {
+    if !plan.steps.iter().any(EnsurePackagesArgs::is_of) {
         return Vec::new();
     }
 
-    let requests: Vec<(&str, Vec<Request>)> = requests(cx, plan).into_iter().collect();
+    let requests: Vec<(&str, Vec<Request>)> = requests(plan).into_iter().collect();
     let mut found: IndexMap<(&str, bool), (StepId, bool, Finding)> = IndexMap::new();
     for batch in requests.chunks(AT_ONCE) {
         let mut asks = Vec::new();
@@ -82,12 +82,8 @@ pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Findi
     found.into_values().collect()
 }
 
-fn ensures_packages(step: &Step) -> bool {
-    step.action == "ensure packages"
-}
-
 /// Returns the steps to try on each node, in their order.
-fn requests<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Vec<Request>> {
+fn requests(plan: &Plan) -> IndexMap<&str, Vec<Request>> {
     let mut requests: IndexMap<&str, Vec<Request>> = IndexMap::new();
     let mut nodes: IndexMap<&str, Earlier> = IndexMap::new();
     let mut has_local_command = false;
@@ -99,14 +95,11 @@ fn requests<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Vec<Request>>
         };
         let earlier = nodes.entry(node).or_default();
         earlier.is_unknown |= has_local_command || may_change_packages(step);
-        if !ensures_packages(step) || !step.later.is_empty() {
-            continue;
-        }
+        let Some(wanted) = EnsurePackagesArgs::of_step(step) else { continue };
 
         // The step itself reports an invalid name.
-        let cx = Context { args: step.args.clone(), ..cx.clone() };
-        let Ok(names) = names(&cx) else { continue };
-        let installs = args::is_true(&cx, "installed");
+        let Ok(names) = names(&wanted) else { continue };
+        let installs = wanted.installed;
         let request = Request { id, names: names.clone(), installs, earlier: earlier.clone() };
         requests.entry(node).or_default().push(request);
         for name in names {
@@ -123,13 +116,12 @@ fn requests<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Vec<Request>>
 /// Returns whether a step may change repositories or packages in a way that kup cannot foresee.
 fn may_change_packages(step: &Step) -> bool {
     if step.kind == Kind::File {
-        let path = step.args.get("path").and_then(Value::as_text);
-        return path.is_none_or(|path| SETTINGS.iter().any(|start| path.starts_with(start)));
+        return step.written_file().is_none_or(|path| SETTINGS.iter().any(|start| path.starts_with(start)));
     }
     is_unknown_command(step)
         || Name::Repository.is_in(&step.ensures)
-        || ["install runtime", "os upgrade"].contains(&step.action.as_str())
-        || (ensures_packages(step) && !step.later.is_empty())
+        || step.has(Property::ChangesPackages)
+        || (EnsurePackagesArgs::is_of(step) && !step.later.is_empty())
 }
 
 /// Returns whether a step runs a script, or any command that is not [`UNRELATED`].
@@ -137,7 +129,7 @@ fn is_unknown_command(step: &Step) -> bool {
     if step.kind != Kind::Command {
         return false;
     }
-    let Some(line) = step.args.get("line").and_then(Value::as_text) else { return true };
+    let Some(line) = step.text_arg(Role::Command) else { return true };
     let mut programs = line.split([';', '&', '|', '\n']).filter_map(|part| part.split_whitespace().next());
     line.contains(['>', '(', '`']) || programs.any(|program| !UNRELATED.contains(&program))
 }

@@ -47,7 +47,7 @@ pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     let (mut cluster, unknown) = drain_forecast::read(&cx.ports).await?;
     let waits = args::is(cx, "health", "wait");
     drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await?;
-    let turns = turns(cx);
+    let turns = turns(cx, &DrainArgs::of(cx)?);
     let drains = cluster.forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);
     let mut findings = Findings::default();
@@ -75,7 +75,7 @@ fn drained(cx: &Context) -> Vec<&Node> {
 }
 
 /// Returns the drains of an upgrade: the control plane nodes and the first worker one at a time, then the batches.
-fn turns(cx: &Context) -> Vec<Turn> {
+fn turns(cx: &Context, drain: &DrainArgs) -> Vec<Turn> {
     let (mut workers, control_plane): (Vec<&Node>, Vec<&Node>) =
         drained(cx).into_iter().partition(|node| node.is_worker());
     workers.sort_by_key(|node| (node.windows, node.gpu > 0));
@@ -89,23 +89,21 @@ fn turns(cx: &Context) -> Vec<Turn> {
     for (number, nodes) in (0..).zip(groups) {
         let turn = |node: &Node, at, drain| Turn { at, node: node.name.clone(), drain, is_new: false };
         let start = number * OUT_OF_SERVICE;
-        turns.extend(nodes.iter().map(|node| turn(node, start, Some(drain_of(cx, node)))));
+        turns.extend(nodes.iter().map(|node| turn(node, start, Some(drain_of(drain, node)))));
         turns.extend(nodes.iter().map(|node| turn(node, start + OUT_OF_SERVICE, None)));
     }
     turns
 }
 
 /// Returns the drain of a node. It may evict all pods, because `check evictions` reports the others.
-fn drain_of(cx: &Context, node: &Node) -> DrainStep {
+fn drain_of(drain: &DrainArgs, node: &Node) -> DrainStep {
     let timeout = if node.gpu > 0 { GPU_TIMEOUT } else { TIMEOUT };
-    let grace = drain::grace(&cx.args);
-    let surge = args::is_true(cx, "surge");
     DrainStep {
         emptydir: true,
         unmanaged: true,
         has_rounds: true,
-        surge,
-        grace,
+        surge: drain.surge,
+        grace: drain.grace_seconds(),
         timeout,
         ..DrainStep::default()
     }

@@ -21,7 +21,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let all = inventory::current(&cx.ports, &cx.inventory).await?;
     let cluster = all.without(&cx.inventory.excluded);
     let today = timestamp(cx.ports.clock.wall()).to_zoned(jiff::tz::TimeZone::UTC).date();
-    let is_patch = args::is(cx, "within", "patch");
+    let is_patch = VersionSkewArgs::of(cx)?.within == UpgradeRange::Patch;
     if is_patch {
         same_minor(&cluster, &target).map_err(unacceptable)?;
     }
@@ -429,7 +429,7 @@ mod tests {
         cluster.node("cp1", "v1.33.4", true);
         cluster.control_plane("cp1", "v1.33.4");
         let to = Value::Version("v1.33.5".parse().unwrap());
-        let cx = context(&cluster, "", &[("to", to)]).await;
+        let cx = context(&cluster, "", &[("to", to), ("within", Value::Word("minor".into()))]).await;
         let text = super::check(&cx).await.unwrap();
         assert_eq!(
             text,
@@ -446,7 +446,15 @@ mod tests {
             let text = format!("kind: ClusterConfiguration\nkubernetesVersion: {configured}\n");
             let map = serde_json::json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } });
             cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-            super::check(&context(&cluster, "", &[("to", Value::Version(to.parse().unwrap()))]).await).await
+            super::check(
+                &context(
+                    &cluster,
+                    "",
+                    &[("to", Value::Version(to.parse().unwrap())), ("within", Value::Word("minor".into()))],
+                )
+                .await,
+            )
+            .await
         };
         let failure = check("v1.32.9", "v1.34.2").await.unwrap_err();
         assert!(

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use engine::claim::Name;
+use stdlib::args::snapshot_directory;
 
 use crate::files::paths::normalized;
 use crate::plan::planning::Planned;
@@ -18,10 +19,10 @@ pub(super) fn warning(planned: &Planned) -> Vec<Reason> {
 
     let saves =
         planned.plan.steps.iter().filter(|step| step.work.is_wanted() && Name::Snapshot.is_in(&step.ensures));
-    let folders: BTreeSet<&str> = saves.filter_map(|step| step.args.get("into")?.as_text()).collect();
+    let folders: BTreeSet<String> = saves.filter_map(snapshot_directory).collect();
     folders
         .into_iter()
-        .filter_map(|folder| in_work_tree(&engine::local_path(&planned.session.playbook_dir, folder).ok()?))
+        .filter_map(|folder| in_work_tree(&engine::local_path(&planned.session.playbook_dir, &folder).ok()?))
         .collect()
 }
 

@@ -8,11 +8,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use dsl::program::{Effect, Kind};
-use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan, Step, Takes};
 use engine::scheduler::Scheduler;
 use runtime::journal::RunDir;
+use stdlib::args::{SoakArgs, VerbArgs};
 use stdlib::drain_forecast::{Pace, Timeline};
 
 pub(crate) use self::estimator::ALLOWANCE;
@@ -131,10 +131,8 @@ impl Durations {
     /// Returns the typical duration of a step in milliseconds, or `None` if it is unknown. `has_delay` means that its wait for pods
     /// counts separately.
     fn of(&self, plan: &Plan, inventory: &Inventory, step: &Step, has_delay: bool) -> Option<u64> {
-        if step.kind == Kind::Soak
-            && let Some(Value::Duration(time)) = step.args.get("time")
-        {
-            return Some(*time);
+        if let Some(soak) = SoakArgs::of_step(step) {
+            return u64::try_from(soak.time.as_millis()).ok();
         }
         // Without measured durations, do not copy the text of each step.
         if !self.measured.is_empty()

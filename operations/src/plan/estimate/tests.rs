@@ -1,5 +1,6 @@
 //! Tests of the estimate. Other tests also use `planned`.
 
+use dsl::value::Value;
 use engine::event::Event;
 use engine::inventory::Node;
 use engine::params;

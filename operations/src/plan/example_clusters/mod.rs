@@ -6,7 +6,7 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Kind, Param, ParamRole, Program, TaskBody};
+use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
@@ -16,6 +16,7 @@ use engine::params::{self, GivenValue};
 use engine::plan::{self, Plan, Step};
 use engine::upgrade_path::ReleaseTable;
 use indexmap::IndexMap;
+use stdlib::args::{UpgradeRange, VerbArgs, VersionSkewArgs};
 
 use self::selection::Selection;
 use crate::plan::laws;
@@ -290,7 +291,7 @@ fn example(ty: &Type, nodes: &mut dyn Iterator<Item = &str>, target: &Version) -
 
 /// Returns whether a plan returns to an older version.
 fn goes_back(program: &Program, plan: &Plan) -> bool {
-    if has_word(plan, "down", "allow") || has_word(plan, "down", "only") {
+    if plan.steps.iter().any(Step::may_downgrade) {
         return true;
     }
 
@@ -305,10 +306,9 @@ fn goes_back(program: &Program, plan: &Plan) -> bool {
     plan.steps.iter().any(|step| rollback_verbs.contains(&step.action.as_str()))
 }
 
-/// Returns whether a step of a plan has a word as its argument `arg`.
-fn has_word(plan: &Plan, arg: &str, word: &str) -> bool {
-    let word = Value::Word(word.to_string());
-    plan.steps.iter().any(|step| step.args.get(arg) == Some(&word))
+/// Returns whether a check of a plan refuses another minor version.
+fn allows_only_patches(plan: &Plan) -> bool {
+    plan.steps.iter().filter_map(VersionSkewArgs::of_step).any(|check| check.within == UpgradeRange::Patch)
 }
 
 /// The versions of an example cluster, and the version to which the playbook brings it.
@@ -341,7 +341,7 @@ impl Versions {
         }
 
         // Stay in the minor version if the playbook refuses another one, or cannot get its packages.
-        if has_word(plan, "within", "patch") || keeps_repository(plan) {
+        if allows_only_patches(plan) || keeps_repository(plan) {
             let older = Version { patch: target.patch.saturating_sub(1), ..target.clone() };
             return Versions { control_plane: older.clone(), workers: older, target };
         }
@@ -364,7 +364,7 @@ impl Versions {
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
     let installs =
-        |step: &Step| step.args.contains_key("packages") && Name::KubeletInstalled.is_in(&step.ensures);
+        |step: &Step| step.arg(Role::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures);
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
         Name::Repository.is_in(&step.ensures)
@@ -382,10 +382,10 @@ fn upgrades_by_command(step: &Step, target: &Version) -> Answer {
         return Answer::No;
     }
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
-    let has_release =
-        |name: &&str| step.args.get(*name).is_some_and(|value| value.to_string().contains(&release));
+    let mut given = step.args_with(Role::Command).chain(step.args_with(Role::Content));
+    let has_release = given.any(|value| value.to_string().contains(&release));
     match OwnCommands::of_line(step).upgrade_a_control_plane() {
-        Answer::Unknown if !["line", "args"].iter().any(has_release) => Answer::No,
+        Answer::Unknown if !has_release => Answer::No,
         answer => answer,
     }
 }

@@ -23,7 +23,7 @@ impl Action for Install {
             let hint = "a server goes back only with its datastore from before the upgrade: restore its snapshot with the old version";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
-        if args::is_true(cx, "in_place") && wanted.minor() != now.minor() {
+        if K3sArgs::of(cx)?.in_place && wanted.minor() != now.minor() {
             let text = format!(
                 "{} has {now}, and a node needs a drain before it gets another minor version",
                 host.name

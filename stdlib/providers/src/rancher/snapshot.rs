@@ -1,6 +1,8 @@
 //! `k3s snapshot` and `rke2 snapshot`: save the embedded etcd with the server's own command, or the SQLite of k3s. They copy the
 //! backup to the local machine, and compare the hashes. The server's token is also copied, because a restore needs it.
 
+use std::path::Path;
+
 use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
 use stdlib::etcd::sqlite;
 use stdlib::host::rancher::layout::Layout;
@@ -13,7 +15,7 @@ pub(crate) struct Snapshot(pub(crate) &'static Distribution);
 #[async_trait]
 impl Action for Snapshot {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let path = target(cx)?.display().to_string();
+        let path = target(cx, &RancherSnapshotArgs::of(cx)?.into)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
         }
@@ -36,13 +38,14 @@ impl Action for Snapshot {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let layout = Layout::read(self.0, &host).await?;
+        let into = target(cx, &RancherSnapshotArgs::of(cx)?.into)?;
 
         // The token comes first, because the hash of the datastore marks the backup as complete.
-        fetch(cx, &host, &layout.token(), &target(cx)?.with_extension("token"), None).await?;
+        fetch(cx, &host, &layout.token(), &into.with_extension("token"), None).await?;
         let has_etcd = cx.node.as_ref().is_some_and(|node| node.etcd);
         let copied = match &layout.sqlite {
-            Some(database) if *self.0 == K3S && !has_etcd => sqlite::save(cx, &host, database).await?,
-            _ => self.save_etcd(cx, &host, &layout).await?,
+            Some(database) if *self.0 == K3S && !has_etcd => sqlite::save(cx, &host, database, &into).await?,
+            _ => self.save_etcd(cx, &host, &layout, &into).await?,
         };
         Ok(Progress::Done(record([
             ("path", Value::Text(copied.path)),
@@ -53,7 +56,13 @@ impl Action for Snapshot {
 }
 
 impl Snapshot {
-    async fn save_etcd(&self, cx: &Context, host: &Host, layout: &Layout) -> Result<CopiedSnapshot> {
+    async fn save_etcd(
+        &self,
+        cx: &Context,
+        host: &Host,
+        layout: &Layout,
+        into: &Path,
+    ) -> Result<CopiedSnapshot> {
         let base = format!("kup-{}", cx.run_id);
         let binary = self.0.binary(host).await?;
         let mut command = vec![binary.as_str(), "etcd-snapshot", "save", "--name", &base];
@@ -61,7 +70,7 @@ impl Snapshot {
         host.change(&command).await?;
 
         let file = newest(host, &layout.snapshots, &base).await?;
-        let copied = copy(cx, host, &file, None).await;
+        let copied = copy(cx, host, &file, into, None).await;
         // Delete the snapshot on the server, because only the local copy is needed.
         if let Err(failure) = host.change(&["rm", "-f", &file]).await {
             warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));

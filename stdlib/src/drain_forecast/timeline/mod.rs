@@ -19,7 +19,7 @@ mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use dsl::value::Value;
+use dsl::program::Property;
 use engine::claim::Name;
 use engine::plan::{Step, StepId};
 
@@ -28,6 +28,7 @@ pub(super) use self::stalls::BlockedPods;
 use super::cluster::Cluster;
 use super::ids::{AppId, DrainId, NodeId, PodId, index};
 use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
+use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
 const PROXY_PER_NODE: u64 = 5_000;
@@ -353,23 +354,22 @@ impl Timeline {
     /// Returns how long any other step waits for pods from now on.
     pub fn wait_of(&self, step: &Step) -> u64 {
         let node = step.node.as_deref().and_then(|node| self.cluster.placement.node(node));
-        let until = match step.action.as_str() {
-            "wait healthy" if matches!(step.args.get("scope"), Some(Value::Word(of)) if of == "cluster") => {
-                self.proxies_at
-            }
-            "wait workloads" => self.all_ready_at,
-            "wait pods" => {
-                let pods = node.and_then(|node| self.drained.get(&node)).into_iter().flatten();
-                pods.filter_map(|pod| self.new_pods.get(pod)?.ready_at).max().unwrap_or(0)
-            }
-            _ => 0,
+        let until = if WaitHealthyArgs::of_step(step).is_some_and(|wait| wait.scope == HealthScope::Cluster) {
+            self.proxies_at
+        } else if step.has(Property::AwaitsWorkloads) {
+            self.all_ready_at
+        } else if step.has(Property::AwaitsPods) {
+            let pods = node.and_then(|node| self.drained.get(&node)).into_iter().flatten();
+            pods.filter_map(|pod| self.new_pods.get(pod)?.ready_at).max().unwrap_or(0)
+        } else {
+            0
         };
         until.saturating_sub(self.now)
     }
 
     /// Notes that a step has made its change.
     pub fn changed_by(&mut self, step: &Step) {
-        if step.action.starts_with("kubeadm upgrade") && Name::ApiServer.is_in(&step.ensures) {
+        if KubeadmUpgradeArgs::is_of(step) && Name::ApiServer.is_in(&step.ensures) {
             let nodes = self.cluster.placement.nodes.len() as u64;
             self.proxies_at = self.now + self.pace.of_step(nodes * PROXY_PER_NODE);
         }

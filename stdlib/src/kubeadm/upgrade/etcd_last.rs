@@ -20,9 +20,6 @@ use crate::verb::*;
 /// kubernetes/kubernetes: cmd/kubeadm/app/util/patches/patches.go, `getPatchSetsFromPath`.
 const USERS_PATCHES: &str = "/run/kup/patches/user";
 
-/// The argument of the step. A plan of an older version does not have it, and keeps the order that its user has reviewed.
-const ARGUMENT: &str = "lists_members";
-
 const MARK: &str = "/var/lib/kup/etcd-is-last";
 
 /// kubeadm renews these only if the same command changes the manifest of etcd or that of the API server. etcd reads them for
@@ -40,14 +37,14 @@ fn is_configured(cluster: &Json) -> bool {
 
 /// Returns whether an upgrade of a host has ended before its etcd.
 pub(crate) async fn is_unfinished(cx: &Context, host: &Host, cluster: &Json) -> Result<bool> {
-    let can_be_last = cx.args.contains_key(ARGUMENT) || is_configured(cluster);
+    let can_be_last = KubeadmUpgradeArgs::of(cx)?.lists_members.is_some() || is_configured(cluster);
     Ok(can_be_last && is_stacked(host) && host.read(MARK).await?.is_some())
 }
 
 /// Returns whether the list saves time on a host, and replaces no choice of the user.
 async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
     let is_local = is_stacked(host) && !cluster["etcd"]["external"].is_object();
-    if !args::is_true(cx, ARGUMENT) || !is_local || is_configured(cluster) {
+    if KubeadmUpgradeArgs::of(cx)?.lists_members != Some(true) || !is_local || is_configured(cluster) {
         return Ok(false);
     }
 

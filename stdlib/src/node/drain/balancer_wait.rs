@@ -21,7 +21,7 @@ pub(super) async fn add_marks(
     // The request comes first: after a failure, a second try would find the label, and would not wait.
     let has_traffic = marks.contains(api::NO_TRAFFIC) && !watch.balancers_with_address().await?.is_empty();
     if marks::add(kube, node, &marks).await? && has_traffic {
-        work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
+        work.leaves_balancers = Some(cx.ports.clock.wall() + DrainArgs::of(cx)?.balancer_wait);
     }
     Ok(())
 }
@@ -42,7 +42,7 @@ pub(super) async fn leave_late(
     let Some(watch) = Watch::of(cx) else { return Ok(()) };
     let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else { return Ok(()) };
 
-    work.leaves_balancers = work.leaves_balancers.max(Some(since + args::duration(cx, "balancer_wait")?));
+    work.leaves_balancers = work.leaves_balancers.max(Some(since + DrainArgs::of(cx)?.balancer_wait));
     let pods = pods_on(kube, node, Source::Cache).await?;
     delay_pods(cx, node, work, &pods).await
 }
@@ -60,7 +60,7 @@ pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
         return check_spare(cx, node).await;
     };
 
-    let until = since + args::duration(cx, "balancer_wait")?;
+    let until = since + DrainArgs::of(cx)?.balancer_wait;
     cx.ports.clock.sleep(until.saturating_sub(cx.ports.clock.wall())).await;
     Ok(())
 }

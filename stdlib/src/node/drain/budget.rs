@@ -169,7 +169,7 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
 
     // A second pod is the smaller change, unless it needs the volume of the first one.
     if let [pod] = pods
-        && !args::is_true(cx, "surge")
+        && DrainArgs::of(cx).or_log().is_some_and(|drain| !drain.surge)
         && pod
             .spec
             .iter()

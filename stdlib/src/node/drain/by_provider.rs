@@ -15,7 +15,7 @@ const AT_ONCE: usize = 32;
 #[runtime::boxed]
 pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
     // The plans of older versions do not have this argument, and neither do steps for groups without nodes.
-    if !cx.args.contains_key("emptydir") {
+    if NodeGroupArgs::of(cx)?.drain().is_none() {
         return Ok(());
     }
 

@@ -40,9 +40,9 @@ pub(super) async fn problem(
 
 /// Returns whether a drain must end after one round, because no pod can end before the playbook or a rollback has repaired
 /// the kubelet. Further rounds would never come: a StatefulSet replaces no pod that has not ended.
-pub(super) fn awaits_repair(cx: &Context, node: &LiveNode) -> bool {
-    (cx.repairs_node || args::is_true(cx, "repairs_kubelet"))
-        && node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown")
+pub(super) fn awaits_repair(cx: &Context, node: &LiveNode) -> Result<bool> {
+    let is_silent = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
+    Ok(is_silent && (cx.repairs_node || DrainArgs::of(cx)?.repairs_kubelet))
 }
 
 /// A kubelet that reports a problem can often still stop pods. So only a pod that does not end proves that it cannot.

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 
 use engine::problem::Awaited;
-use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use runtime::pod;
 
@@ -76,7 +75,7 @@ impl Action for Drain {
                 return Ok(done("cordoned, nothing left to evict"));
             }
         }
-        let now = match slow(cx, &pods) {
+        let now = match slow(cx, DrainArgs::of(cx)?.grace_seconds(), &pods) {
             Some(slow) => format!("{}; {slow}", evictions(pods.len())),
             None => evictions(pods.len()),
         };
@@ -216,7 +215,9 @@ async fn step(
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
     evict_round(cx, kube, node, work, &pods, own, now).await?;
-    if object.as_ref().is_some_and(|node| kubelet::awaits_repair(cx, node)) {
+    if let Some(node) = &object
+        && kubelet::awaits_repair(cx, node)?
+    {
         if for_balancers.is_some() {
             return Ok(for_balancers);
         }
@@ -240,7 +241,7 @@ async fn evict_round(
     own: Option<&str>,
     now: Duration,
 ) -> Result<()> {
-    let grace = grace(&cx.args);
+    let grace = DrainArgs::of(cx)?.grace_seconds();
     let postponed = rounds::postpone(cx, work, pods, own).await?;
     let waits = waits_for_others(work, pods, own);
     let is_next = |victim: &PodToEvict| {
@@ -472,19 +473,11 @@ pub(crate) fn claims(pod: &DrainedPod) -> Vec<(String, String)> {
     pod.volumes.iter().filter_map(claim).map(|name| (pod.target.namespace.clone(), name)).collect()
 }
 
-/// Returns the grace period in seconds if the playbook overrides that of the pods.
-pub(crate) fn grace(args: &IndexMap<String, Value>) -> Option<u64> {
-    match args.get("grace") {
-        Some(Value::Duration(ms)) => Some(ms.div_ceil(1000)),
-        _ => None,
-    }
-}
-
 /// Names the pod that may take longest to end, if that is longer than the drain waits.
-fn slow(cx: &Context, pods: &[DrainedPod]) -> Option<String> {
+fn slow(cx: &Context, grace: Option<u64>, pods: &[DrainedPod]) -> Option<String> {
     let ends = |pod: &DrainedPod| {
         let own = pod.grace.and_then(|own| u64::try_from(own).ok());
-        Duration::from_secs(grace(&cx.args).or(own).unwrap_or(30))
+        Duration::from_secs(grace.or(own).unwrap_or(30))
     };
     let pod = pods.iter().max_by_key(|pod| ends(pod)).filter(|pod| ends(pod) > cx.timeout)?;
     let name = &pod.target;

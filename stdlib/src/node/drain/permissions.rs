@@ -1,9 +1,7 @@
 //! What the user allows a drain to delete, and for which pods it waits instead.
 
-use dsl::program::Kind;
 use engine::plan::{Plan, Step};
 use engine::problem::named;
-use indexmap::IndexMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::filters::AllowedEvictions;
@@ -40,22 +38,16 @@ impl Permissions {
         let run_began = cx.applications.as_ref().map(|_| clock.wall().saturating_sub(clock.now()));
         Ok(Permissions {
             run_began,
-            ..Permissions::new(&cx.args, cx.accepted.clone(), cx.timeout, clock.wall())?
+            ..Permissions::new(&DrainArgs::of(cx)?, cx.accepted.clone(), cx.timeout, clock.wall())?
         })
     }
 
     /// Returns the permissions of a step in a plan.
     pub(crate) fn of_step(plan: &Plan, step: &Step, now: Duration) -> Result<Permissions> {
         let accepted = plan.accepted_for(step, &[]);
-        let permissions = Permissions::new(&step.args, accepted, Duration::from_millis(step.timeout), now)?;
-        if step.kind == Kind::Drain {
-            return Ok(permissions);
-        }
-        if step.upgraded_group().is_some() && step.args.contains_key("emptydir") {
-            return Ok(permissions.without_waits());
-        }
-        // The command of a user has its own options, and probably evicts all pods.
-        Ok(Permissions { allow: AllowedEvictions::ALL, ..permissions })
+        let drain = DrainArgs::of_planned(step);
+        let permissions = Permissions::new(&drain, accepted, Duration::from_millis(step.timeout), now)?;
+        Ok(if NodeGroupArgs::is_of(step) { permissions.without_waits() } else { permissions })
     }
 
     /// Returns the same permissions for the drain of a provider, which waits for the end of no pod.
@@ -69,25 +61,21 @@ impl Permissions {
     }
 
     fn new(
-        args: &IndexMap<String, Value>,
+        drain: &DrainArgs,
         accepted: Vec<String>,
         timeout: Duration,
         now: Duration,
     ) -> Result<Permissions> {
-        let text = |name: &str| args.get(name).and_then(Value::as_text);
         let allow = AllowedEvictions {
-            emptydir: text("emptydir") == Some("delete"),
-            unmanaged: text("unmanaged") == Some("delete"),
+            emptydir: drain.emptydir == Permission::Delete,
+            unmanaged: drain.unmanaged == Permission::Delete,
         };
 
-        let job_selector = match text("job_selector") {
+        let job_selector = match &drain.job_selector {
             Some(text) => Some(label_selector::parse(text).ok_or_else(|| wrong_selector(text))?),
             None => None,
         };
-        let job_wait = match args.get("job_wait") {
-            Some(Value::Duration(ms)) => Some(Duration::from_millis(*ms)),
-            _ => job_selector.as_ref().map(|_| timeout),
-        };
+        let job_wait = drain.job_wait.or(job_selector.as_ref().map(|_| timeout));
 
         let own = runtime::pod::uid();
         Ok(Permissions {

@@ -32,7 +32,7 @@ const ETCD_GRACE: u64 = 30;
 /// Returns whether a kubelet of this version would kill the static pods of a host, and the cluster has other servers.
 pub(crate) async fn is_wanted(cx: &Context, host: &Host, next: &Version) -> Result<bool> {
     let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
-    if !has_static_pods || !has_other_server(cx, host) || !args::is_on(cx, "stops_gracefully") {
+    if !has_static_pods || !has_other_server(cx, host) || !KubeletRestartArgs::of(cx)?.stops_gracefully {
         return Ok(false);
     }
     let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);

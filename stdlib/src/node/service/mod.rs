@@ -73,6 +73,7 @@ impl Action for LeaveService {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        let LeaveServiceArgs { hands_over, moves_leader } = LeaveServiceArgs::of(cx)?;
         let mut mark = Mark::read(&host).await?.unwrap_or_default();
         let mut results = Vec::new();
         let mut warnings = Vec::new();
@@ -81,7 +82,7 @@ impl Action for LeaveService {
             // The mark comes first. So even without the lock, two nodes never count on each other.
             mark.write(&host).await?;
             let others = others::in_service(cx, &host).await;
-            if args::is_on(cx, "hands_over") {
+            if hands_over {
                 warnings.extend(handover::choose(cx, &host, &others, &mut mark).await?);
             }
             others
@@ -105,7 +106,7 @@ impl Action for LeaveService {
             None => {}
         }
 
-        if args::is_on(cx, "moves_leader") {
+        if moves_leader {
             match move_leader::hand_over(cx, &host).await {
                 Ok(next) => results.extend(next.map(|next| format!("{next} leads etcd"))),
                 // A member that stops also hands over its leadership, only later.

@@ -40,7 +40,7 @@ struct Handle {
 impl OldServer {
     /// Finds the server of a host, if it answers now and will not end by itself.
     pub(crate) async fn find(cx: &Context, host: &Host) -> Option<OldServer> {
-        if !has_other_server(cx, host) || !args::is_on(cx, "ends_old_server") {
+        if !has_other_server(cx, host) || !KubeadmUpgradeArgs::of(cx).or_log()?.ends_old_server {
             return None;
         }
         let flags =

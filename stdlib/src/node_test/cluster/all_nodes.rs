@@ -1,6 +1,7 @@
 //! Runs the test pod on every node, in a run with manifests or charts. These change all nodes without a node test, so a node that
 //! they break would take the damage as its baseline.
 
+use dsl::program::Property;
 use engine::checkpoint::is_addon;
 use engine::node_test::Facts;
 use engine::plan::{Plan, StepId};
@@ -46,9 +47,7 @@ pub(super) async fn add_to_baseline(cx: &Context, tester: &Tester, baseline: &mu
 /// An edit of one field does not justify a pod on each node.
 pub(super) fn is_manifest_or_chart(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    is_addon(plan, id)
-        && step.changes()
-        && (step.args.contains_key("file") || step.args.contains_key("chart"))
+    is_addon(plan, id) && step.changes() && step.has(Property::InstallsAddon)
 }
 
 /// Returns the regressions of a node that no longer works as in the baseline, if the last change was an add-on.

@@ -103,10 +103,8 @@ fn still_lost(record: &Record, baseline: &Facts) -> Facts {
 }
 
 fn is_upgrade(plan: &Plan) -> bool {
-    let may_downgrade =
-        |step: &Step| matches!(step.args.get("down").and_then(Value::as_text), Some("allow" | "only"));
     let upgrades = |step: &Step| step.changes() && Name::KubeletInstalled.is_in(&step.ensures);
-    plan.steps.iter().any(upgrades) && !plan.steps.iter().any(may_downgrade)
+    plan.steps.iter().any(upgrades) && !plan.steps.iter().any(Step::may_downgrade)
 }
 
 async fn read(cx: &Context) -> Result<Option<Record>> {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use dsl::program::{Effect, Kind, Property, Role};
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::plan::{Plan, Step, StepId};
@@ -138,9 +139,9 @@ fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Found> {
 /// Returns a finding if `container_runtime` is set, and the playbook upgrades a kubelet without its runtime. The copy of an older
 /// playbook does this.
 fn runtime_left_out(plan: &Plan, inventory: &Inventory) -> Option<Found> {
-    let steps_of = |verb: &'static str| plan.steps.iter().filter(move |step| step.action == verb);
-    steps_of("check runtime").next()?;
-    let upgraded: BTreeSet<&str> = steps_of("install runtime").filter_map(node_of).collect();
+    plan.steps.iter().find(|step| step.action == "check runtime")?;
+    let upgraded: BTreeSet<&str> =
+        plan.steps.iter().filter(|step| InstallRuntimeArgs::is_of(step)).filter_map(node_of).collect();
 
     let mut left_out = Vec::new();
     let mut first = None;
@@ -177,10 +178,12 @@ fn turns<'p>(
         }
 
         let work = own.get(&id).unwrap_or(&no_work);
-        let writes_settings = step.action == "write kubelet configuration";
-        let has_own_text = !work.text.is_empty() || !written_file(step).is_empty();
+        // Only the verb that disrupts its node also restarts the kubelet.
+        let writes_settings = step.has(Property::ConfiguresKubelet) && step.effect == Effect::DisruptsNode;
+        let file = step.written_file().unwrap_or_default();
+        let has_own_text = !work.text.is_empty() || !file.is_empty();
         if has_own_text && !turn.boots {
-            turn.earlier += &format!(" {} {}", work.text, written_file(step)).to_lowercase();
+            turn.earlier += &format!(" {} {file}", work.text).to_lowercase();
         }
         if writes_settings || Name::KubeletConfigured.is_in(&step.ensures) {
             turn.earlier += KUBELET_FOLDER;
@@ -188,7 +191,8 @@ fn turns<'p>(
 
         let starts = |units: &[&str]| work.started_units.iter().any(|unit| units.contains(&unit.as_str()));
         let boots = work.reboots || Name::Kernel.is_in(&step.ensures);
-        let starts_runtime = boots || step.action == "restart runtime" || starts(&runtimes::units(node));
+        let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
+        let starts_runtime = boots || restarts_runtime || starts(&runtimes::units(node));
         let starts_kubelet =
             writes_settings || starts(&["kubelet"]) || Name::KubeletRestarted.is_in(&step.ensures);
         turn.boots |= boots;
@@ -199,7 +203,7 @@ fn turns<'p>(
 
         if turn.os_upgrade.is_none() {
             turn.changes_repository |= changes_minor(step, node);
-            if step.action == "os upgrade" {
+            if OsUpgradeArgs::is_of(step) {
                 turn.os_upgrade = Some(id);
             }
         }
@@ -208,29 +212,24 @@ fn turns<'p>(
     turns
 }
 
-fn written_file(step: &Step) -> &str {
-    if step.is_custom() { read_text(step.args.get("path")) } else { "" }
-}
-
 /// Returns whether a step gives a node the packages of another minor version than that of its kubelet.
 fn changes_minor(step: &Step, node: &Node) -> bool {
-    let minor = match step.args.get("minor") {
-        Some(Value::Minor(minor)) => Some(*minor),
-        Some(Value::Version(version)) => Some(version.minor()),
+    let minor = step.args.values().find_map(|value| match value {
+        Value::Minor(minor) => Some(*minor),
+        Value::Version(version) => Some(version.minor()),
         _ => None,
-    };
+    });
     Name::Repository.is_in(&step.ensures) && minor != node.kubelet.as_ref().map(Version::minor)
 }
 
 /// Returns the new settings that the plan gives to all kubelets, in lowercase.
 async fn uploaded_settings(cx: &Context, plan: &Plan) -> String {
-    let Some(step) = plan.steps.iter().find(|step| step.action == "upload kubelet configuration") else {
+    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(Role::KubeletConfiguration)) else {
         return String::new();
     };
-    let cx = Context { args: step.args.clone(), ..cx.clone() };
     // The step itself reports a file that it cannot read.
-    let Ok(path) = args::path(&cx, "from") else { return String::new() };
-    let text = document::read(&cx, &path.display().to_string()).await;
+    let Ok(path) = engine::local_path(&cx.playbook_dir, file) else { return String::new() };
+    let text = document::read(cx, &path.display().to_string()).await;
     text.ok().flatten().unwrap_or_default().to_lowercase()
 }
 
@@ -330,9 +329,7 @@ async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Found> {
             continue;
         }
         // A manifest or a chart before the first drain may be the repair. The drain tests again.
-        let is_addon = |step: &Step| {
-            step.changes() && ["apply manifest", "helm upgrade"].contains(&step.action.as_str())
-        };
+        let is_addon = |step: &Step| step.changes() && step.has(Property::InstallsAddon);
         let may_be_repaired =
             plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
         all.push(Found { step, refuses: refuses && !may_be_repaired, finding });

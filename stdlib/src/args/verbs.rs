@@ -1,0 +1,397 @@
+//! The arguments of the verbs whose steps other code inspects. The verb, its checks and the forecast all read the same struct.
+//!
+//! A field has a default if older plans lack the argument. The default is what these plans did, and can differ from the header's.
+
+use engine::plan::Step;
+use serde::Serialize;
+
+use super::typed::{ArgsStruct, VerbArgs};
+use crate::basics::{Deserialize, Duration};
+
+/// All structs of this file.
+pub const ARGS_STRUCTS: &[ArgsStruct] = &[
+    ArgsStruct::of::<DrainArgs>(),
+    ArgsStruct::of::<NodeGroupArgs>(),
+    ArgsStruct::of::<EksNodeGroupArgs>(),
+    ArgsStruct::of::<TryNodeArgs>(),
+    ArgsStruct::of::<TryNewNodeArgs>(),
+    ArgsStruct::of::<RebootArgs>(),
+    ArgsStruct::of::<WaitHealthyArgs>(),
+    ArgsStruct::of::<EtcdSnapshotArgs>(),
+    ArgsStruct::of::<RancherSnapshotArgs>(),
+    ArgsStruct::of::<SoakArgs>(),
+    ArgsStruct::of::<EnsurePackagesArgs>(),
+    ArgsStruct::of::<OsUpgradeArgs>(),
+    ArgsStruct::of::<LeaveServiceArgs>(),
+    ArgsStruct::of::<KubeadmUpgradeArgs>(),
+    ArgsStruct::of::<KubeletRestartArgs>(),
+    ArgsStruct::of::<RestartComponentArgs>(),
+    ArgsStruct::of::<InstallRuntimeArgs>(),
+    ArgsStruct::of::<K3sArgs>(),
+    ArgsStruct::of::<VersionSkewArgs>(),
+];
+
+/// The default of a step that kup already did before `turn_off` could disable it.
+fn on() -> bool {
+    true
+}
+
+/// What a drain does with a pod whose eviction loses something.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Permission {
+    /// It fails before the first eviction.
+    #[default]
+    Refuse,
+    /// It evicts the pod.
+    Delete,
+}
+
+/// The arguments of `drain`. A permission that is not known refuses.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct DrainArgs {
+    /// Overrides the pods' grace periods.
+    pub grace: Option<Duration>,
+    /// For pods with data in an emptyDir.
+    #[serde(default)]
+    pub emptydir: Permission,
+    /// For pods without a controller.
+    #[serde(default)]
+    pub unmanaged: Permission,
+    /// Whether a Deployment with one replica gets its new pod first.
+    #[serde(default)]
+    pub surge: bool,
+    /// How long to wait after the node has left the load balancers.
+    #[serde(default)]
+    pub balancer_wait: Duration,
+    /// Whether a node with a silent kubelet gets only one round of evictions.
+    #[serde(default)]
+    pub repairs_kubelet: bool,
+    /// How long to wait for Jobs and for pods without a controller.
+    pub job_wait: Option<Duration>,
+    /// The labels of the pods to wait for.
+    pub job_selector: Option<String>,
+    /// Whether the node is excluded from load balancers.
+    #[serde(default = "on")]
+    pub marks_for_balancers: bool,
+    /// Whether the node is protected from scale-down.
+    #[serde(default = "on")]
+    pub marks_for_autoscalers: bool,
+    /// Whether a dry run tests that evicted pods can be recreated.
+    #[serde(default)]
+    pub tests_admission: bool,
+    /// Whether the images of a workload's only pod are pulled first.
+    #[serde(default)]
+    pub pulls_images: bool,
+    /// Whether evictions are ordered around mutating webhooks.
+    #[serde(default)]
+    pub orders_injectors: bool,
+}
+
+impl VerbArgs for DrainArgs {
+    const VERBS: &'static [&'static str] = &["drain"];
+    const SHARED_WITH: &'static [&'static str] = &["check drains", "check evictions"];
+}
+
+impl DrainArgs {
+    /// Returns how a step drains its nodes, whether kup, a provider or a command does it.
+    pub fn of_planned(step: &Step) -> DrainArgs {
+        let known = DrainArgs::of_step(step).or_else(|| NodeGroupArgs::of_step(step)?.drain());
+        // A command of the user has its own options, and probably evicts all pods.
+        known.unwrap_or(DrainArgs {
+            emptydir: Permission::Delete,
+            unmanaged: Permission::Delete,
+            ..DrainArgs::default()
+        })
+    }
+
+    /// Returns `grace` as the Eviction API needs it.
+    pub fn grace_seconds(&self) -> Option<u64> {
+        self.grace.map(|grace| grace.as_secs() + u64::from(grace.subsec_nanos() > 0))
+    }
+}
+
+/// The permissions for a provider's upgrade of a node group. Plans before kup 0.6.0 have none, and do not check the pods.
+#[derive(Clone, Debug, Deserialize)]
+pub struct NodeGroupArgs {
+    /// See [`DrainArgs::emptydir`].
+    pub emptydir: Option<Permission>,
+    /// See [`DrainArgs::unmanaged`].
+    pub unmanaged: Option<Permission>,
+}
+
+impl VerbArgs for NodeGroupArgs {
+    const VERBS: &'static [&'static str] =
+        &["aks upgrade node pool", "eks upgrade node group", "gke upgrade node pool"];
+    const SHARED_WITH: &'static [&'static str] =
+        &["aks upgrade empty node pools", "eks upgrade empty node groups", "gke upgrade empty node pools"];
+}
+
+impl NodeGroupArgs {
+    /// Returns the drain that has the same permissions.
+    pub fn drain(&self) -> Option<DrainArgs> {
+        Some(DrainArgs { emptydir: self.emptydir?, unmanaged: self.unmanaged?, ..DrainArgs::default() })
+    }
+}
+
+/// Whether EKS may ignore PDBs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Force {
+    /// The upgrade fails if a PDB blocks it.
+    #[default]
+    Refuse,
+    /// EKS deletes the pods.
+    Allow,
+}
+
+/// What `eks upgrade node group` has besides [`NodeGroupArgs`].
+#[derive(Clone, Debug, Deserialize)]
+pub struct EksNodeGroupArgs {
+    /// Groups without nodes do not need it.
+    #[serde(default)]
+    pub force: Force,
+}
+
+impl VerbArgs for EksNodeGroupArgs {
+    const VERBS: &'static [&'static str] = &["eks upgrade node group"];
+    const SHARED_WITH: &'static [&'static str] = &["eks upgrade empty node groups"];
+}
+
+/// The arguments of `try node`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct TryNodeArgs {
+    /// Whether the node is tested at all.
+    #[serde(default = "on")]
+    pub tests: bool,
+    /// Whether the test connects to NodePorts. An older plan has not announced this.
+    #[serde(default)]
+    pub tries_node_ports: bool,
+}
+
+impl VerbArgs for TryNodeArgs {
+    const VERBS: &'static [&'static str] = &["try node"];
+    const SHARED_WITH: &'static [&'static str] = &["release leftovers", "try new node"];
+}
+
+/// The arguments of `try new node`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct TryNewNodeArgs {
+    /// The node group.
+    pub group: String,
+    /// Whether the node is tested at all.
+    pub tests: bool,
+}
+
+impl VerbArgs for TryNewNodeArgs {
+    const VERBS: &'static [&'static str] = &["try new node"];
+}
+
+/// The arguments of `reboot`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RebootArgs {
+    /// Whether the node reboots although no package asks for it.
+    pub always: bool,
+}
+
+impl VerbArgs for RebootArgs {
+    const VERBS: &'static [&'static str] = &["reboot"];
+}
+
+/// What `wait healthy` waits for.
+#[derive(Clone, Copy, Debug, Serialize, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthScope {
+    /// The node of the step.
+    Node,
+    /// The control plane.
+    ControlPlane,
+    /// All etcd members.
+    Etcd,
+    /// All nodes, and the system's rollouts.
+    Cluster,
+}
+
+/// The arguments of `wait healthy`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct WaitHealthyArgs {
+    /// What must be healthy.
+    pub scope: HealthScope,
+    /// The node, if the step has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+}
+
+impl VerbArgs for WaitHealthyArgs {
+    const VERBS: &'static [&'static str] = &["wait healthy"];
+}
+
+/// The arguments of `etcd snapshot` and `etcd backup`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct EtcdSnapshotArgs {
+    /// The local directory.
+    pub into: String,
+    /// The public age keys. Without any, the snapshot is not encrypted.
+    pub encrypt_to: Vec<String>,
+    /// Whether a restore is tried on the node.
+    pub tested: bool,
+}
+
+impl VerbArgs for EtcdSnapshotArgs {
+    const VERBS: &'static [&'static str] = &["etcd snapshot", "etcd backup"];
+}
+
+/// The arguments of the snapshots of k3s and RKE2.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RancherSnapshotArgs {
+    /// The local directory.
+    pub into: String,
+}
+
+impl VerbArgs for RancherSnapshotArgs {
+    const VERBS: &'static [&'static str] = &["k3s snapshot", "rke2 snapshot"];
+}
+
+/// Returns the local directory in which a step saves a snapshot.
+pub fn snapshot_directory(step: &Step) -> Option<String> {
+    let of_etcd = EtcdSnapshotArgs::of_step(step).map(|snapshot| snapshot.into);
+    of_etcd.or_else(|| Some(RancherSnapshotArgs::of_step(step)?.into))
+}
+
+/// The arguments of `soak`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct SoakArgs {
+    /// How long to wait.
+    pub time: Duration,
+}
+
+impl VerbArgs for SoakArgs {
+    const VERBS: &'static [&'static str] = &["soak"];
+}
+
+/// The arguments of `ensure packages`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct EnsurePackagesArgs {
+    /// The packages.
+    pub names: Vec<String>,
+    /// Whether to install or to remove them.
+    pub installed: bool,
+}
+
+impl VerbArgs for EnsurePackagesArgs {
+    const VERBS: &'static [&'static str] = &["ensure packages"];
+}
+
+/// The arguments of `os upgrade`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct OsUpgradeArgs {
+    /// The local script that replaces the package manager's upgrade.
+    pub script: Option<String>,
+    /// The release of Amazon Linux.
+    pub release: Option<String>,
+}
+
+impl VerbArgs for OsUpgradeArgs {
+    const VERBS: &'static [&'static str] = &["os upgrade"];
+    const SHARED_WITH: &'static [&'static str] = &["os updates"];
+}
+
+/// The switches of `leave service`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct LeaveServiceArgs {
+    /// Whether the VIP fails over first.
+    #[serde(default = "on")]
+    pub hands_over: bool,
+    /// Whether etcd's leader moves away.
+    #[serde(default = "on")]
+    pub moves_leader: bool,
+}
+
+impl VerbArgs for LeaveServiceArgs {
+    const VERBS: &'static [&'static str] = &["leave service"];
+}
+
+/// The switches of `kubeadm upgrade apply` and `kubeadm upgrade node`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct KubeadmUpgradeArgs {
+    /// Whether the API server uses all etcd members meanwhile. An older plan keeps the order that its user has reviewed.
+    pub lists_members: Option<bool>,
+    /// Whether kup kills an old API server that no longer listens.
+    #[serde(default = "on")]
+    pub ends_old_server: bool,
+}
+
+impl VerbArgs for KubeadmUpgradeArgs {
+    const VERBS: &'static [&'static str] = &["kubeadm upgrade apply", "kubeadm upgrade node"];
+}
+
+/// The switch of the verbs that restart a kubelet. `install` does so in its undo.
+#[derive(Clone, Debug, Deserialize)]
+pub struct KubeletRestartArgs {
+    /// Whether the static pods are stopped before a new kubelet kills them.
+    #[serde(default = "on")]
+    pub stops_gracefully: bool,
+}
+
+impl VerbArgs for KubeletRestartArgs {
+    const VERBS: &'static [&'static str] = &["restart kubelet", "install"];
+}
+
+/// The switch of `restart component`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct RestartComponentArgs {
+    /// Whether an API server's port is closed before it stops.
+    #[serde(default = "on")]
+    pub closes_port: bool,
+}
+
+impl VerbArgs for RestartComponentArgs {
+    const VERBS: &'static [&'static str] = &["restart component"];
+}
+
+/// The switch of `install runtime`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct InstallRuntimeArgs {
+    /// Whether containers keep the open-file limit of the old runtime.
+    #[serde(default = "on")]
+    pub keeps_limits: bool,
+}
+
+impl VerbArgs for InstallRuntimeArgs {
+    const VERBS: &'static [&'static str] = &["install runtime"];
+    const SHARED_WITH: &'static [&'static str] = &["check containerd", "check runtime"];
+}
+
+/// The switch of the verbs that upgrade k3s.
+#[derive(Clone, Debug, Deserialize)]
+pub struct K3sArgs {
+    /// Whether the node is patched without a drain.
+    #[serde(default)]
+    pub in_place: bool,
+}
+
+impl VerbArgs for K3sArgs {
+    const VERBS: &'static [&'static str] = &["k3s install", "k3s restart"];
+    const SHARED_WITH: &'static [&'static str] = &["rke2 install"];
+}
+
+/// How far a playbook can upgrade.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeRange {
+    /// To the next minor version.
+    Minor,
+    /// Only to another patch release.
+    Patch,
+}
+
+/// What `check version skew` says about its playbook.
+#[derive(Clone, Debug, Deserialize)]
+pub struct VersionSkewArgs {
+    /// How far the playbook can upgrade.
+    pub within: UpgradeRange,
+}
+
+impl VerbArgs for VersionSkewArgs {
+    const VERBS: &'static [&'static str] = &["check version skew"];
+}
