@@ -18,11 +18,17 @@ type CheckFunction<T> = for<'a> fn(&'a Context) -> BoxFuture<'a, Result<T>>;
 struct ReadOnlyAction<T> {
     name: &'static str,
     run: CheckFunction<T>,
+    needs_ssh: bool,
 }
 
 /// Returns the action of a read-only verb. The summary is a text or a [`Note`].
 pub fn check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunction<T>) -> Verb {
-    verb(name, ReadOnlyAction { name, run })
+    verb(name, ReadOnlyAction { name, run, needs_ssh: true })
+}
+
+/// Like [`check`], for a verb that needs no ssh, because it only reads the API and local files.
+pub(crate) fn api_check<T: Into<Note> + 'static>(name: &'static str, run: CheckFunction<T>) -> Verb {
+    verb(name, ReadOnlyAction { name, run, needs_ssh: false })
 }
 
 impl<T: Into<Note>> ReadOnlyAction<T> {
@@ -33,6 +39,10 @@ impl<T: Into<Note>> ReadOnlyAction<T> {
 
 #[async_trait]
 impl<T: Into<Note>> Action for ReadOnlyAction<T> {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        self.needs_ssh
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         self.result(cx).await.map(Check::Done)
     }

@@ -57,9 +57,6 @@ const SHORT: &[&str] = &[
 const COMPARISONS: [&str; 3] = [".action == \"", ".action != \"", ".action.starts_with(\""];
 
 /// Returns the code of each file in some folders, without comments and tests.
-/// This file lists the verbs that lose nothing without a login. A verb without `root` can still read a node, so no header says this.
-const WITHOUT_LOGIN: &str = "stdlib/src/inventory/login.rs";
-
 fn files(folders: &[&str]) -> BTreeMap<String, String> {
     let mut files: BTreeMap<String, String> = BTreeMap::new();
     for (file, _, line) in folders.iter().flat_map(|folder| code(folder)) {
@@ -112,7 +109,7 @@ fn only_the_listed_files_know_a_verb_by_name() {
 fn only_the_listed_actions_cannot_be_polled() {
     let files = files(&["stdlib/src/", "stdlib/providers/src/"]);
     let mut found: BTreeSet<&str> = BTreeSet::new();
-    for (file, text) in files.iter().filter(|(file, _)| *file != WITHOUT_LOGIN) {
+    for (file, text) in &files {
         if text.contains("async fn start(") && !text.contains("async fn poll(") {
             found.insert(file.as_str());
         }

@@ -300,7 +300,7 @@ fn needs_login(
     let shown = Inventory { only: only.to_vec(), ..shown.clone() };
     let Ok(values) = params::resolve(program, given, &shown) else { return true };
     let Ok(plan) = plan::build(program, &shown, &values) else { return true };
-    plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown)
+    plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown, &crate::library::actions())
 }
 
 /// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on

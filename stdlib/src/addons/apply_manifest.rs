@@ -42,6 +42,10 @@ enum Comparison {
 
 #[async_trait]
 impl Action for ApplyManifest {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let mut objects = of_file(cx).await?;
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);

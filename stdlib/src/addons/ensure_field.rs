@@ -31,6 +31,10 @@ pub(crate) enum Ensure {
 
 #[async_trait]
 impl Action for Ensure {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let path = self.path(cx)?;
         let target = Target::of(cx, *self).await?;

@@ -11,6 +11,10 @@ pub(crate) struct HelmUpgrade;
 
 #[async_trait]
 impl Action for HelmUpgrade {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     fn local_sources(&self) -> &'static [&'static str] {
         &["chart"]
     }

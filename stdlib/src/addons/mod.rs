@@ -2,7 +2,7 @@
 
 use runtime::action::{Verb, verb};
 
-use crate::checks::{check, dry_run};
+use crate::checks::{api_check, dry_run};
 
 mod apply_manifest;
 pub(crate) mod ensure_field;
@@ -16,8 +16,8 @@ mod wait_rollout;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        check("check manifest", |cx| Box::pin(dry_run(&apply_manifest::ApplyManifest, cx))),
-        check("check release", |cx| Box::pin(dry_run(&helm_upgrade::HelmUpgrade, cx))),
+        api_check("check manifest", |cx| Box::pin(dry_run(&apply_manifest::ApplyManifest, cx))),
+        api_check("check release", |cx| Box::pin(dry_run(&helm_upgrade::HelmUpgrade, cx))),
         verb("apply manifest", apply_manifest::ApplyManifest),
         verb("helm upgrade", helm_upgrade::HelmUpgrade),
         verb("wait rollout", wait_rollout::WaitRollout::One),

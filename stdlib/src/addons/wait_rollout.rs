@@ -36,6 +36,10 @@ pub(crate) enum WaitRollout {
 
 #[async_trait]
 impl Action for WaitRollout {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let then = match self {
             WaitRollout::One => "rolled out".to_string(),

@@ -15,6 +15,10 @@ pub(crate) struct WaitApplications;
 
 #[async_trait]
 impl Action for WaitApplications {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }

@@ -1,7 +1,7 @@
 //! Commands, scripts, files, services and conditions of the user, and steps that wait. The verbs are declared in `run.kup`.
 
 use crate::addons::ensure_field::Ensure;
-use crate::checks::check;
+use crate::checks::api_check;
 use crate::packages::ensure::EnsurePackages;
 use crate::verb::*;
 
@@ -37,7 +37,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("ensure service", service::EnsureService),
         verb("read command", read_command::ReadCommand),
         verb("read secret", read_secret::ReadSecret),
-        check("require", |cx| Box::pin(require::check(cx))),
+        api_check("require", |cx| Box::pin(require::check(cx))),
         verb("restart service", service::RestartService),
         verb("restore kept files", kept_files::RestoreKeptFiles),
         verb("run command", run_command::RunCommand),

@@ -20,6 +20,10 @@ struct Handle {
 
 #[async_trait]
 impl Action for Soak {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let time = SoakArgs::of(cx)?.time;
         if cx.timeout <= time {

@@ -68,6 +68,10 @@ pub(super) enum Record {
 
 #[async_trait]
 impl Action for Record {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let record = Unfinished::of(cx)?;
         let is_recorded = match unfinished(&api::client(&cx.ports)?).await {

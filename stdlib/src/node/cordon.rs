@@ -10,6 +10,10 @@ pub(crate) struct Cordon;
 
 #[async_trait]
 impl Action for Cordon {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let node = api::live_node(&api::client(&cx.ports)?, node_of(cx)?).await?;
         Ok(match cordon_owner(&node) {

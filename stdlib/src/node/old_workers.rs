@@ -85,6 +85,10 @@ fn open_control_plane(cx: &Context) -> Option<&str> {
 
 #[async_trait]
 impl Action for MarkOldWorkers {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if let Some(node) = open_control_plane(cx) {
             return Ok(done(format!("no marks, because {node} would take most of the evicted pods")));
@@ -111,6 +115,10 @@ impl Action for MarkOldWorkers {
 /// Its undo changes nothing, because a rollback needs no marks.
 #[async_trait]
 impl Action for UnmarkWorkers {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         Ok(match wanting(&nodes, unmark).len() {

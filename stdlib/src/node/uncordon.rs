@@ -8,6 +8,10 @@ pub(crate) struct Uncordon;
 
 #[async_trait]
 impl Action for Uncordon {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let node = api::live_node(&api::client(&cx.ports)?, args::node_of(cx)?).await?;
         let claimed = node.cordoned_by.is_some();

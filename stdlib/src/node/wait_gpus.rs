@@ -24,6 +24,10 @@ pub(crate) struct WaitGpus;
 
 #[async_trait]
 impl Action for WaitGpus {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let wanted = wanted(cx)?;
         Ok(if wanted == 0 { done("it had no GPU") } else { needs("", count(wanted, "GPU")) })

@@ -85,6 +85,15 @@ impl Scope {
 
 #[async_trait]
 impl Action for WaitHealthy {
+    /// The API shows the health of a worker. API servers and etcd members are asked on their hosts.
+    fn needs_ssh(&self, args: &Arguments, inventory: &Inventory) -> bool {
+        let Ok(WaitHealthyArgs { scope: HealthScope::Node, node: Some(node) }) = WaitHealthyArgs::read(args)
+        else {
+            return true;
+        };
+        !inventory.nodes.get(&node).is_some_and(Node::is_worker)
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let scope = Scope::of(cx)?;
         if !matches!(scope, Scope::Etcd | Scope::Host) {

@@ -31,6 +31,10 @@ type PodsByNamespace = BTreeMap<String, Vec<Pod>>;
 
 #[async_trait]
 impl Action for NotePods {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", ""))
     }
@@ -51,6 +55,10 @@ impl Action for NotePods {
 
 #[async_trait]
 impl Action for WaitPods {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let owners = owners(cx)?;
         if owners.is_empty() {

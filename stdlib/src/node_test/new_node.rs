@@ -19,6 +19,10 @@ pub(crate) struct TryNewNode;
 
 #[async_trait]
 impl Action for TryNewNode {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !TryNewNodeArgs::of(cx)?.tests {
             return Ok(done("`turn_off` leaves the test out"));

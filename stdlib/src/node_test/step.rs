@@ -19,6 +19,10 @@ pub(crate) struct TryNode;
 
 #[async_trait]
 impl Action for TryNode {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !TryNodeArgs::of(cx)?.tests {
             return Ok(done("`turn_off` leaves the test out"));

@@ -2,7 +2,7 @@
 
 use runtime::action::Verb;
 
-use crate::checks::check;
+use crate::checks::{api_check, check};
 
 pub(crate) mod check_addons;
 pub mod check_apis;
@@ -37,13 +37,13 @@ pub use crate::scheduling::{may_take, selects};
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        check("check nodes ready", |cx| Box::pin(check_nodes_ready::check(cx))),
+        api_check("check nodes ready", |cx| Box::pin(check_nodes_ready::check(cx))),
         check("check certificates", |cx| Box::pin(check_certificates::check(cx))),
         check("check version skew", |cx| Box::pin(check_version_skew::check(cx))),
-        check("check disruption budgets", |cx| Box::pin(check_disruption_budgets::check(cx))),
-        check("check evictions", |cx| Box::pin(check_drains::evictions(cx))),
-        check("check drains", |cx| Box::pin(check_drains::drains(cx))),
-        check("check requests", |cx| Box::pin(check_requests::check(cx))),
+        api_check("check disruption budgets", |cx| Box::pin(check_disruption_budgets::check(cx))),
+        api_check("check evictions", |cx| Box::pin(check_drains::evictions(cx))),
+        api_check("check drains", |cx| Box::pin(check_drains::drains(cx))),
+        api_check("check requests", |cx| Box::pin(check_requests::check(cx))),
         check("check etcd", |cx| Box::pin(check_etcd::check(cx))),
         check("check packages", |cx| Box::pin(check_packages::check(cx))),
         check("check bad releases", |cx| Box::pin(check_bad_releases::check(cx))),
@@ -54,12 +54,12 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check kubelet configuration", |cx| Box::pin(check_kubelet_configuration::check(cx))),
         check("check kubeadm options", |cx| Box::pin(check_kubeadm_options::check(cx))),
         check("check removed apis", |cx| Box::pin(check_removed_apis::check(cx))),
-        check("check apis", |cx| Box::pin(check_apis::check(cx))),
-        check("check helm releases", |cx| Box::pin(check_helm_releases::check(cx))),
-        check("note helm releases", |cx| Box::pin(check_helm_releases::note(cx))),
-        check("check addons", |cx| Box::pin(check_addons::check(cx))),
-        check("check webhooks", |cx| Box::pin(check_webhooks::check(cx))),
-        check("check certificate requests", |cx| Box::pin(check_certificate_requests::check(cx))),
+        api_check("check apis", |cx| Box::pin(check_apis::check(cx))),
+        api_check("check helm releases", |cx| Box::pin(check_helm_releases::check(cx))),
+        api_check("note helm releases", |cx| Box::pin(check_helm_releases::note(cx))),
+        api_check("check addons", |cx| Box::pin(check_addons::check(cx))),
+        api_check("check webhooks", |cx| Box::pin(check_webhooks::check(cx))),
+        api_check("check certificate requests", |cx| Box::pin(check_certificate_requests::check(cx))),
         check("check single points", |cx| Box::pin(check_single_points::check(cx))),
     ]
 }

@@ -15,6 +15,10 @@ pub(crate) struct CheckAddresses;
 
 #[async_trait]
 impl Action for CheckAddresses {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if let Some(message) = args::words(cx, "url")?.iter().find_map(|url| mistake(url)) {
             return Err(Failure::last(message).with_hint(HOW_TO_WRITE).for_certain());

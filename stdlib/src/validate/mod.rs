@@ -2,7 +2,7 @@
 
 use runtime::action::{Verb, verb};
 
-use crate::checks::check;
+use crate::checks::{api_check, check};
 
 pub mod check_addresses;
 mod check_dns;
@@ -18,14 +18,14 @@ pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check health", |cx| Box::pin(check_health::check(cx))),
         check("check versions", |cx| Box::pin(check_versions::check(cx))),
-        check("check dns", |cx| Box::pin(check_dns::check(cx))),
-        check("check gpus", |cx| Box::pin(check_gpus::check(cx))),
-        check("check events", |cx| Box::pin(check_events::check(cx))),
+        api_check("check dns", |cx| Box::pin(check_dns::check(cx))),
+        api_check("check gpus", |cx| Box::pin(check_gpus::check(cx))),
+        api_check("check events", |cx| Box::pin(check_events::check(cx))),
         verb("check addresses", check_addresses::CheckAddresses),
         verb("try writes", try_writes::TryWrites),
         verb("note workloads", workloads::NoteWorkloads),
         verb("save workloads", workloads::SaveWorkloads),
         verb("wait workloads", workloads::WaitWorkloads),
-        check("check workloads", |cx| Box::pin(workloads::check(cx))),
+        api_check("check workloads", |cx| Box::pin(workloads::check(cx))),
     ]
 }

@@ -16,6 +16,10 @@ const RUN: &str = "kup.dev/run";
 
 #[async_trait]
 impl Action for TryWrites {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let then = format!("a ConfigMap in {} can be written", args::text(cx, "namespace")?);
         Ok(needs("", then))

@@ -124,6 +124,10 @@ impl Saved {
 
 #[async_trait]
 impl Action for NoteWorkloads {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if has_folder(cx, "into") {
             return SaveWorkloads.check(cx).await;
@@ -144,6 +148,10 @@ impl Action for NoteWorkloads {
 
 #[async_trait]
 impl Action for SaveWorkloads {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !has_folder(cx, "into") {
             return Ok(done("no folder is named for it"));
@@ -190,6 +198,10 @@ fn has_folder(cx: &Context, name: &str) -> bool {
 
 #[async_trait]
 impl Action for WaitWorkloads {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, _: &Context) -> Result<Check> {
         Ok(needs("", AS_BEFORE))
     }

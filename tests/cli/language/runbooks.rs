@@ -237,15 +237,16 @@ fn a_task_of_a_module_hides_a_new_verb_of_kup() {
     kup.run("run p.kup --sim --yes").exits(0).prints("own a");
 }
 
+const TALOS: &str = "version = \"v1.36.8\"\ncontrol_plane = 3\nos = \"Talos (v1.10.7)\"\npool = [{ name = \"w\", count = 2 }]\n";
+
 #[test]
 fn kup_logs_in_only_if_a_step_or_a_law_needs_a_node() {
     let local = r#"drain
         run command "true" on=local { allow no-undo "it changes nothing" }
         wait healthy
         uncordon"#;
-    let talos = "version = \"v1.36.8\"\ncontrol_plane = 3\nos = \"Talos (v1.10.7)\"\npool = [{ name = \"w\", count = 2 }]\n";
     let plan = |playbook: &str| {
-        Kup::new().with("c.toml", talos).with("p.kup", playbook).run("run p.kup --sim c.toml --yes")
+        Kup::new().with("c.toml", TALOS).with("p.kup", playbook).run("run p.kup --sim c.toml --yes")
     };
 
     plan(&lane(local)).exits(0);
@@ -256,6 +257,16 @@ fn kup_logs_in_only_if_a_step_or_a_law_needs_a_node() {
     ] {
         plan(&needs_node).says("has no ssh");
     }
+}
+
+#[test]
+fn a_check_that_only_reads_the_api_needs_no_ssh() {
+    let plan = |check: &str| {
+        let playbook = format!("use std/preflight\nplaybook \"p\"\nstage a {{ {check} }}\n");
+        Kup::new().with("c.toml", TALOS).with("p.kup", playbook).run("plan p.kup --sim c.toml")
+    };
+    plan("check certificate requests").exits(0);
+    plan("check certificates").says("has no ssh");
 }
 
 const POOLS: &str = r#"

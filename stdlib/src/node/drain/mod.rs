@@ -59,6 +59,10 @@ pub(crate) struct Drain;
 
 #[async_trait]
 impl Action for Drain {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
     async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
