@@ -1,6 +1,7 @@
 //! Checks the rules of `ARCHITECTURE.md`. The borders between the crates enforce most of them. These tests check the
 //! dependencies in the `Cargo.toml` files, the imports within a crate, and some rules for all files.
 
+mod arguments;
 mod circles;
 mod scripts;
 mod selection;
