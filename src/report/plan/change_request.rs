@@ -17,7 +17,7 @@ use stdlib::drain_forecast::Impact;
 
 use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
-use super::{PlanView, accepted, commands, node_kinds, safeguards};
+use super::{PlanView, accepted, node_kinds, safeguards};
 
 /// How many applications the request has before its appendix. Those that stop are never in the appendix.
 const APPLICATIONS_SHOWN: usize = 15;
@@ -373,17 +373,6 @@ impl PlanView<'_> {
         appendix.heading("Steps");
         appendix.paragraph(&format!("The SHA-256 of the plan is {}.", self.planned.hash()));
         appendix.code(&self.steps());
-
-        if self.planned.plan.has_work() {
-            appendix.heading("Commands");
-            appendix.paragraph(&sentence(commands::source(self.planned)));
-        }
-        for kind in commands::all(self.planned) {
-            appendix.paragraph(&format!("**On {}**", kind.on));
-            appendix.code(
-                &Vec::from_iter(kind.commands.iter().map(|command| operations::one_line(command))).join("\n"),
-            );
-        }
     }
 }
 

@@ -1,5 +1,7 @@
-//! The commands that a plan sends, for each kind of node. They come from its rehearsal, so they are those of the real verbs.
+//! The commands that a plan sends, as `--json` lists them for each kind of node. They come from its rehearsal, so they are those of
+//! the real verbs.
 
+use engine::plan::Step;
 use engine::sent::{Port, Sent};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
@@ -8,6 +10,12 @@ use serde::{Deserialize, Serialize};
 use stdlib::args::{DrainArgs, VerbArgs};
 
 use super::node_kinds::kind_of;
+
+/// Stands for the name of a node.
+pub(super) const NODE: &str = "<node>";
+
+/// The command that prepares another node for an only pod.
+pub(super) const PULL: &str = "crictl pull <image>";
 
 /// A word with so many hexadecimal digits is an ID.
 const ID_DIGITS: usize = 8;
@@ -34,7 +42,7 @@ pub(crate) fn all(planned: &Planned) -> Vec<Commands> {
     }
     for kind in pulling_kinds(planned) {
         if let Some(commands) = kinds.get_mut(kind) {
-            commands.insert("crictl pull <image>".to_string());
+            commands.insert(PULL.to_string());
         }
     }
     kinds.sort_by_cached_key(|kind, _| *kind == "API");
@@ -46,8 +54,7 @@ pub(crate) fn all(planned: &Planned) -> Vec<Commands> {
 
 /// Returns the kinds of nodes that may pull the images of an only pod. A rehearsal does not have the real workloads.
 fn pulling_kinds(planned: &Planned) -> IndexSet<&str> {
-    let mut changes = planned.plan.steps.iter().filter(|step| step.changes());
-    if !changes.any(|step| DrainArgs::of_step(step).is_some_and(|drain| drain.pulls_images)) {
+    if !planned.plan.steps.iter().any(may_pull_images) {
         return IndexSet::new();
     }
 
@@ -57,24 +64,18 @@ fn pulling_kinds(planned: &Planned) -> IndexSet<&str> {
     nodes.filter(|node| !(has_workers && node.control_plane)).map(kind_of).collect()
 }
 
-/// Says where the commands come from, or why there are none.
-pub(super) fn source(planned: &Planned) -> &'static str {
-    if !planned.is_rehearsed {
-        "kup has not rehearsed this plan, so it cannot list them"
-    } else if !planned.rehearsed.has_all_commands {
-        "from a rehearsal that could not run each step, so some are missing"
-    } else {
-        "from a rehearsal; addresses, files and versions of packages can differ on the real nodes"
-    }
+/// Returns whether a step is a drain that pulls the images of an only pod before it evicts it.
+pub(super) fn may_pull_images(step: &Step) -> bool {
+    step.changes() && DrainArgs::of_step(step).is_some_and(|drain| drain.pulls_images)
 }
 
 /// Returns a command without the names that differ from node to node, and from run to run.
-fn pattern(sent: &Sent) -> String {
+pub(super) fn pattern(sent: &Sent) -> String {
     if sent.port == Port::Api {
         let mut parts: Vec<&str> = sent.command.split('/').collect();
         for at in 1..parts.len() {
             match parts[at - 1] {
-                "nodes" => parts[at] = "<node>",
+                "nodes" => parts[at] = NODE,
                 "pods" => parts[at] = "<pod>",
                 _ => {}
             }
@@ -86,7 +87,7 @@ fn pattern(sent: &Sent) -> String {
         return parts.join("/");
     }
 
-    let text = with_node_as(&sent.command, sent.node.as_deref().unwrap_or_default(), "<node>");
+    let text = with_node_as(&sent.command, sent.node.as_deref().unwrap_or_default(), NODE);
     let mut out = String::new();
     for part in text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
         let word = part.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());

@@ -12,6 +12,7 @@ pub(crate) mod rollback;
 mod safeguards;
 mod section;
 mod stages;
+mod step_commands;
 pub(crate) mod summary;
 pub(crate) mod verdict;
 
@@ -32,6 +33,7 @@ use operations::printable;
 use operations::wording::{count, first_of};
 
 pub(crate) use self::change_request::People;
+use self::step_commands::CommandLines;
 use crate::layout::Layout;
 
 /// Returns the value of `--plan` for the hash of a plan and its forecast.
@@ -64,11 +66,12 @@ impl PlanView<'_> {
         )
     }
 
-    /// Returns each step, and why drains are slow.
+    /// Returns each step with its commands, and why drains are slow.
     pub(crate) fn steps(&self) -> String {
         let Planned { plan, session, drains, .. } = self.planned;
-        let steps = with_later_values(&plan::show_steps(plan, &session.inventory, &|_| Vec::new()));
-        let mut text = format!("{steps}\n{}", plan::legend(plan));
+        let commands = CommandLines::of(self.planned);
+        let steps = with_later_values(&plan::show_steps(plan, &session.inventory, &|id| commands.under(id)));
+        let mut text = format!("{steps}\n{}{}", plan::legend(plan), commands.footer());
         let slow = slow_lines(drains);
         if !slow.is_empty() {
             text.push_str(&format!("\nslow drains:\n  {}", slow.join("\n  ")));

@@ -14,7 +14,8 @@ use operations::wording::count;
 use super::impact::{self, Headline};
 use super::section::{LABEL_WIDTH, Line, Section};
 use super::stages::role_of;
-use super::{PlanView, commands, node_kinds};
+use super::step_commands::is_command;
+use super::{PlanView, node_kinds};
 use crate::layout::{Layout, width_of};
 use crate::style::{BOLD, RESET, YELLOW};
 
@@ -54,7 +55,7 @@ impl PlanView<'_> {
         blocks.push(Vec::from_iter(texts.filter(|text| !text.is_empty())).join(gap));
 
         if depth == Depth::Steps {
-            blocks.extend([self.layout.line(&self.steps()), self.command_list()]);
+            blocks.push(self.wrapped_steps());
         }
         if depth >= Depth::Details {
             let mut last = stdlib::tables::Tables::in_use().notes();
@@ -289,17 +290,11 @@ impl PlanView<'_> {
         section
     }
 
-    /// Returns the commands of each kind of node. No row wraps, so that each is one whole command.
-    fn command_list(&self) -> String {
-        if !self.planned.plan.has_work() {
-            return String::new();
-        }
-
-        let mut rows =
-            vec![self.layout.line(&format!("{BOLD}commands{RESET}: {}", commands::source(self.planned)))];
-        for kind in commands::all(self.planned) {
-            rows.push(format!("  {BOLD}on {}{RESET}", kind.on));
-            rows.extend(kind.commands.iter().map(|command| format!("    {}", one_line(command))));
+    /// Fits the steps to the terminal. Commands do not wrap, so each can be copied whole.
+    fn wrapped_steps(&self) -> String {
+        let mut rows = Vec::new();
+        for line in self.steps().lines() {
+            rows.push(if is_command(line) { line.to_string() } else { self.layout.line(line) });
         }
         rows.join("\n")
     }

@@ -59,13 +59,133 @@ fn a_plan_lists_the_commands_that_its_run_sends() {
     assert_eq!(listed, recorded);
 }
 
+/// A command of `--steps`.
+struct Listed<'t> {
+    place: &'t str,
+    /// The step above it, or the heading of its list.
+    step: &'t str,
+    command: &'t str,
+}
+
+fn listed(text: &str) -> Vec<Listed<'_>> {
+    let is_node = |word: &str| ["cp1", "cp2", "cp3", "w1", "w2"].contains(&word);
+    let mut all = Vec::new();
+    let mut lane = "";
+    let mut step = "";
+    for line in text.lines().map(str::trim) {
+        if let Some(command) = line.strip_prefix("$ ") {
+            let is_place = |word| is_node(word) || ["API", "local", "<other node>"].contains(&word);
+            let (place, command) =
+                command.split_once(": ").filter(|(word, _)| is_place(word)).unwrap_or((lane, command));
+            all.push(Listed { place, step, command });
+        } else if is_node(line) {
+            lane = line;
+        } else {
+            step = line.trim_start_matches(['+', '?', '~', ' ']);
+        }
+    }
+    all
+}
+
+/// Replaces the IDs of containers and steps, as a plan does.
+fn without_ids(command: &str) -> String {
+    let words = command.split(|c: char| !c.is_ascii_alphanumeric());
+    let ids = words.filter(|word| word.len() >= 8 && word.chars().all(|c| c.is_ascii_hexdigit()));
+    ids.fold(command.to_string(), |text, id| text.replace(id, "<id>"))
+}
+
+#[test]
+fn each_command_is_under_its_step_in_the_order_of_the_run() {
+    let kup = Kup::new().with("c.toml", SHAPE);
+    let steps = kup.run(&format!("plan {JOB} --steps")).exits(0).stdout;
+    let (bookkeeping, commands): (Vec<_>, Vec<_>) =
+        listed(&steps).into_iter().partition(|one| one.step.starts_with("bookkeeping"));
+    assert!(!bookkeeping.is_empty() && bookkeeping.iter().all(|one| one.command.contains("kup")), "{steps}");
+    assert!(!steps.contains("commands unknown") && !steps.contains("outside of steps"), "{steps}");
+
+    let events = kup.run(&format!("run {JOB} --yes --json")).exits(0).json();
+    for node in ["cp1", "w1"] {
+        // Collect what the node has received, with the verb that was running on it.
+        let mut recorded = Vec::new();
+        let mut verb = "";
+        for event in events.iter().filter(|event| event["node"] == node) {
+            if event["type"] == "attempt_started" {
+                verb = event["action"].as_str().unwrap();
+            }
+            let is_end_of_unit =
+                event["unit"].as_str().is_some_and(|unit| !unit.is_empty()) && event["result"] != "started";
+            if event["type"] != "command_sent" || event["port"] != "ssh" || is_end_of_unit {
+                continue;
+            }
+            let command = without_ids(event["command"].as_str().unwrap());
+            // The drain of another node pulls these images.
+            if !command.starts_with("crictl pull") && !bookkeeping.iter().any(|one| one.command == command) {
+                recorded.push((verb, command));
+            }
+        }
+
+        let own: Vec<&Listed<'_>> = commands.iter().filter(|one| one.place == node).collect();
+        assert_eq!(
+            Vec::from_iter(own.iter().map(|one| one.command)),
+            Vec::from_iter(recorded.iter().map(|(_, command)| command.as_str()))
+        );
+        for (one, (verb, _)) in own.iter().zip(&recorded) {
+            assert!(one.step.starts_with(verb), "`{}` is under `{}`, not `{verb}`", one.command, one.step);
+        }
+    }
+
+    // The second control plane node has another kubeadm command, which comes before its new kubelet too.
+    let at = |text: &str| {
+        commands.iter().position(|one| one.place == "cp2" && one.command.contains(text)).unwrap()
+    };
+    assert!(at("systemctl stop keepalived") < at("kubeadm upgrade node"));
+    assert!(at("kubeadm upgrade node") < at("apt-mark unhold kubelet"));
+    assert!(commands.iter().any(|one| one.step.starts_with("drain") && one.command.ends_with("/eviction")));
+
+    let request = kup.run(&format!("plan {JOB} --markdown")).exits(0).stdout;
+    let rows = |text| Vec::from_iter(listed(text).iter().map(|one| (one.place, one.step, one.command)));
+    assert_eq!(rows(&request), rows(&steps));
+}
+
+#[test]
+fn a_worker_outside_the_rehearsal_gets_the_commands_of_a_similar_one() {
+    let playbook = "playbook \"Mark\"\n\nstage mark {\n  each node in workers {\n    \
+                    run command \"echo ${node}\" on=local\n    run command \"touch /tmp/mark\"\n  }\n}\n";
+    let kup = Kup::new().with("book.kup", playbook);
+    kup.run("plan book.kup --sim 1+12@v1.36.8 --steps")
+        .exits(0)
+        .prints("$ local: sh -c 'echo w1'")
+        .prints("$ sh -c 'touch /tmp/mark'\n  w2 .. w12 (11): as w1\n");
+}
+
+#[test]
+fn both_sides_of_a_condition_have_their_commands() {
+    let playbook = "playbook \"Mark\"\n\nstage mark {\n  each node in workers {\n    \
+                    let host = read command \"hostname\"\n    when host == \"db\" {\n      run command \"touch /tmp/db\"\n    \
+                    } else {\n      run command \"touch /tmp/web\"\n    }\n  }\n}\n";
+    let kup = Kup::new().with("book.kup", playbook);
+    kup.run("plan book.kup --sim 1+1@v1.36.8 --steps")
+        .exits(0)
+        .prints("$ sh -c 'touch /tmp/db'")
+        .prints("$ sh -c 'touch /tmp/web'");
+}
+
+#[test]
+fn a_change_that_fails_in_the_rehearsal_is_marked() {
+    let playbook =
+        "playbook \"Edit\"\n\nstage edit {\n  each node in workers {\n    run command \"false\"\n  }\n}\n";
+    let kup = Kup::new().with("book.kup", playbook);
+    kup.run("plan book.kup --sim 1+1@v1.36.8 --steps")
+        .prints("(commands unknown: the rehearsal did not complete this change)");
+}
+
 #[test]
 fn a_plan_and_its_request_say_that_kup_stops_keepalived() {
     let kup = Kup::new().with("c.toml", SHAPE);
     kup.run(&format!("plan {JOB}")).exits(0).prints("extras: kup stops keepalived, moves etcd's leader");
     kup.run(&format!("plan {JOB} --steps")).exits(0).prints("kubeadm upgrade apply v1.37.4");
     let request = kup.run(&format!("plan {JOB} --markdown")).exits(0).prints("kup stops keepalived");
-    request.prints("**On workers**").prints("kubeadm upgrade node");
+    request.prints("$ systemctl stop keepalived");
 
     let without = kup.run(&format!("plan {JOB} --set turn_off=handover")).exits(0).stdout;
     assert!(!without.contains("stops keepalived"), "{without}");
