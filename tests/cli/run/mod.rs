@@ -7,6 +7,7 @@ mod live_view;
 mod maintenance_window;
 mod notify;
 pub(super) mod operator_commands;
+mod resumed_waits;
 pub(super) mod run_key;
 mod run_screen;
 mod signals;
