@@ -1,7 +1,7 @@
 //! The definition of a plan: inventory, parameters, steps, probes, expected work and laws, in this order. `kup plan`,
 //! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -378,7 +378,23 @@ pub struct Rehearsed {
     /// The commands that it has sent, in their order.
     pub commands: Vec<Sent>,
     /// The same by step, also for the other sides of `when` blocks.
-    pub by_step: crate::rehearsal::step_commands::CommandsByStep,
-    /// Whether it has run each step to its end, so that no command is missing.
-    pub has_all_commands: bool,
+    pub by_step: CommandsByStep,
+}
+
+/// The commands of each step that a rehearsal has run.
+#[derive(Debug, Default)]
+pub struct CommandsByStep {
+    /// By the step of the real plan.
+    pub steps: BTreeMap<StepId, StepCommands>,
+    /// The commands that belong to none of its steps, such as those of the application watch.
+    pub others: Vec<Sent>,
+}
+
+/// What one step has sent.
+#[derive(Debug, Default)]
+pub struct StepCommands {
+    /// The commands, in their order.
+    pub sent: Vec<Sent>,
+    /// Whether the step has completed its change, so that no command is missing.
+    pub has_changed: bool,
 }

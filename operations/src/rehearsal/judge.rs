@@ -19,10 +19,9 @@ use super::assumptions::Assumptions;
 use super::branches::{self, Choice};
 use super::model::Model;
 use super::pass::{Pass, Stop, Way};
-use super::step_commands::CommandsByStep;
 use super::witness::is_own;
 use super::{Reason, obstacle, shortened};
-use crate::plan::planning::{Planned, Rehearsed};
+use crate::plan::planning::{CommandsByStep, Planned, Rehearsed};
 
 /// kup does not rehearse more steps in one run, and starts no more runs, so that a plan stays fast.
 const MAX_STEPS: usize = 2000;
@@ -141,8 +140,7 @@ fn rehearse(
         commands: CommandsByStep::default(),
     };
 
-    let Pass { plan, commands, is_finished, .. } = judge.rehearse_all_ways()?;
-    let has_all_commands = is_finished && judge.failures.is_empty();
+    let Pass { plan, commands, .. } = judge.rehearse_all_ways()?;
 
     // The model has only some of the nodes, so it can lack a line of the user.
     for (line, id) in own_lines {
@@ -151,7 +149,7 @@ fn rehearse(
         }
     }
     let (violations, rehearsed) = judge.into_results();
-    Ok((violations, Rehearsed { commands, has_all_commands, ..rehearsed }))
+    Ok((violations, Rehearsed { commands, ..rehearsed }))
 }
 
 impl Judge<'_> {

@@ -11,7 +11,7 @@ mod judge;
 mod model;
 mod pass;
 pub mod playbook_test;
-pub mod step_commands;
+mod step_commands;
 #[cfg(test)]
 mod tests;
 mod witness;

@@ -3,27 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 
 use engine::plan::{Plan, StepId};
-use engine::sent::Sent;
 
 use super::pass::Pass;
-
-/// The commands of each step that a rehearsal has run.
-#[derive(Debug, Default)]
-pub struct CommandsByStep {
-    /// By the step of the real plan.
-    pub steps: BTreeMap<StepId, StepCommands>,
-    /// The commands that belong to none of its steps, such as those of the application watch.
-    pub others: Vec<Sent>,
-}
-
-/// What one step has sent.
-#[derive(Debug, Default)]
-pub struct StepCommands {
-    /// The commands, in their order.
-    pub sent: Vec<Sent>,
-    /// Whether the step has completed its change, so that no command is missing.
-    pub has_changed: bool,
-}
+use crate::plan::planning::{CommandsByStep, StepCommands};
 
 impl CommandsByStep {
     /// Adds the commands of a pass. A step keeps those of the first pass in which it has completed its change.
