@@ -34,14 +34,14 @@ fn a_resumed_drain_repeats_what_blocks_it() {
     for options in ["", "--verbose"] {
         let kup = killed_at(
             "{\n drain\n reboot always=true\n wait healthy\n uncordon\n }",
-            "--fault F26@w1",
+            "--fault F29@w1",
             "step_slow",
         );
         let resumed = kup.run(&format!("resume --yes {options}")).exits(3);
         let line = said_at_once(&resumed.stdout, "w1 waits drain: ");
-        assert!(line.contains("PDB default/stubborn-w1") && line.ends_with("(last known reason)"), "{line}");
+        assert!(line.contains("waits for its finalizers") && line.ends_with("(last known reason)"), "{line}");
 
-        // The line has no event, so the journal is the same as that of older versions.
+        // The line has no event, because the recorded events of released runs must not change.
         assert!(!journal(&run_dir(&kup)).contains("last known"));
     }
 }
