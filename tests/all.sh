@@ -5,10 +5,13 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
 
-say "tools"
-tests/get-tools.sh
-say "linters"
+# The downloads leave the CPUs idle, so the linters run meanwhile. They only need the programs from conda-forge.
+say "tools and linters"
+tests/get-tools.sh conda
+tests/get-tools.sh &
+tools=$!
 tests/lint.sh
+wait "$tools"
 say "tests"
 KUP_TIER=full tests/run.sh
 say "done"
