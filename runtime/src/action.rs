@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 
 use crate::applications::{Applications, NewApplications};
 use crate::download::Download;
-use crate::logs::{LogFile, NodeLogs};
+use crate::logs::{FindLogs, LogFile};
 use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::preview::Preview;
@@ -303,7 +303,7 @@ pub struct Actions {
     pub(crate) measures_harm: bool,
     pub(crate) records_commands: bool,
     pub(crate) command_log: Option<Arc<LogFile>>,
-    pub(crate) node_logs: Option<NodeLogs>,
+    pub(crate) find_logs: Option<FindLogs>,
 }
 
 impl Actions {
@@ -373,9 +373,9 @@ impl Actions {
         Actions { command_log: Some(file), ..self.recording_commands() }
     }
 
-    /// Lets the command log add the logs of a node that has caused a failure.
-    pub fn with_node_logs(self, node_logs: NodeLogs) -> Actions {
-        Actions { node_logs: Some(node_logs), ..self }
+    /// Lets the command log add the logs that explain most failures.
+    pub fn with_usual_logs(self, find: FindLogs) -> Actions {
+        Actions { find_logs: Some(find), ..self }
     }
 
     /// Returns the action of a verb.

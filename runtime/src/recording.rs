@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use engine::sent::{Port, Sent, SentResult};
@@ -18,6 +18,9 @@ use crate::logs::{CommandLog, Entry};
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
 use crate::session::Session;
+
+/// A command that takes longer also gets an entry for its start, so that a follower or a kill does not hide it.
+const SLOW: Duration = Duration::from_secs(1);
 
 /// Returns the ports of a session, which now pass each record to `send`. This must be called within a tokio runtime.
 pub(crate) fn ports(
@@ -112,6 +115,29 @@ struct Open<'r> {
 impl Open<'_> {
     fn new(recorder: &Recorder, sent: Option<Sent>) -> Open<'_> {
         Open { recorder, sent, output: Entry::default() }
+    }
+
+    /// Awaits the end of a shell command.
+    async fn awaiting<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let (Some(sent), Some(log)) = (&self.sent, &self.recorder.log) else { return work.await };
+        self.output.stderr =
+            "kup stopped waiting for it. Only a `long` step keeps the output of an unfinished command."
+                .to_string();
+
+        let mut work = std::pin::pin!(work);
+        let ended = match tokio::time::timeout(SLOW, &mut work).await {
+            Ok(ended) => ended,
+            Err(_) => {
+                log.change(Entry {
+                    result: "started".to_string(),
+                    failed: false,
+                    ..entry(sent, Entry::default())
+                });
+                work.await
+            }
+        };
+        self.output.stderr.clear();
+        ended
     }
 
     fn end(mut self, result: SentResult, code: Option<i32>) {
@@ -290,9 +316,9 @@ fn exit_code(output: &Output) -> String {
 #[async_trait]
 impl Shell for RecordingShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        let open = self.open(command);
+        let mut open = self.open(command);
         let start = Instant::now();
-        let ended = self.inner.run(command).await;
+        let ended = open.awaiting(self.inner.run(command)).await;
 
         self.trace_command(start, command, || outcome(&ended, exit_code));
         match &ended {
@@ -345,9 +371,9 @@ impl Shell for RecordingShell {
     }
 
     async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
-        let open = self.open(command);
+        let mut open = self.open(command);
         let start = Instant::now();
-        let ended = self.inner.once(command, marker).await;
+        let ended = open.awaiting(self.inner.once(command, marker)).await;
 
         let result = |once: &OnceOutput| match once {
             OnceOutput::Ran(output) => exit_code(output),

@@ -59,6 +59,29 @@ pub fn without_secrets(text: &str) -> String {
     mask_logins(&text).into_owned()
 }
 
+/// Masks private keys in PEM files and kubeconfigs. kup knows nothing about these, but a script may print one.
+/// This must precede any cut, which could remove the first line of a key.
+pub fn without_keys(output: &str) -> String {
+    const IN_KUBECONFIG: &str = "client-key-data: ";
+    let is_base64 =
+        |line: &str| line.trim().bytes().all(|b| b.is_ascii_alphanumeric() || b"+/=".contains(&b));
+
+    let mut kept = Vec::new();
+    let mut is_in_key = false;
+    for line in output.lines() {
+        if is_in_key && is_base64(line) {
+            continue;
+        }
+        is_in_key = line.contains("-----BEGIN ") && line.ends_with("PRIVATE KEY-----");
+        match line.split_once(IN_KUBECONFIG) {
+            _ if is_in_key => kept.push(format!("{line}\n{MASK}")),
+            Some((before, _)) => kept.push(format!("{before}{IN_KUBECONFIG}{MASK}")),
+            None => kept.push(line.to_string()),
+        }
+    }
+    kept.join("\n")
+}
+
 /// The text that replaces a secret.
 pub const MASK: &str = "***";
 

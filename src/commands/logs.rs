@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dsl::value::LOCAL;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::{Error, Exit, Result, one_line};
@@ -22,6 +23,7 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
     let console = cli.console;
     let (mut saved, node) = run_and_node(cli, words)?;
     if let Some(node) = node
+        && node != LOCAL
         && !saved.stored.inventory.nodes.contains_key(node)
     {
         return Err(unknown_node(&saved, node));
@@ -93,9 +95,9 @@ fn is_in_secrets(saved: &RunRecord) -> bool {
     !matches!(saved.place, Place::Here)
 }
 
-/// Returns whether a command ran on a node or for it. A gap can hide any command.
+/// Returns whether a command ran on a node or for it. Gaps and pauses concern every node.
 fn is_about(entry: &Entry, node: &str) -> bool {
-    entry.kind == EntryKind::Gap
+    matches!(entry.kind, EntryKind::Gap | EntryKind::Run)
         || [&entry.node, &entry.host].iter().any(|name| name.as_deref() == Some(node))
 }
 

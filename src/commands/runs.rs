@@ -115,7 +115,7 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
     let saved = archive::pack(&cli.context, run, file)?;
     let file = file.display().to_string();
     cli.console.say(&format!("wrote run {} to `{}`", printable(saved.id()), printable(&file)));
-    cli.console.say("it contains the logs, so review `kup logs` before you share it");
+    cli.console.say("it contains the output of commands, so review it before you share it");
     cli.console.say("the scripts of its playbook are not included; continue it on one machine only");
     Ok(Exit::Done)
 }

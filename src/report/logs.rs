@@ -28,7 +28,7 @@ impl<'p> LogText<'p> {
     /// Returns the lines of the next entry.
     pub(crate) fn next(&mut self, entry: &Entry) -> String {
         let step = Some((entry.step.clone(), entry.undo));
-        if entry.kind == EntryKind::Gap || step == self.current {
+        if matches!(entry.kind, EntryKind::Gap | EntryKind::Run) || step == self.current {
             return entry_text(entry);
         }
 
@@ -42,7 +42,7 @@ impl<'p> LogText<'p> {
 
     fn heading(&self, entry: &Entry) -> String {
         let Some(id) = entry.step.as_deref().and_then(|key| self.steps.get(key)) else {
-            return "between steps".to_string();
+            return "hooks and background work".to_string();
         };
         let node = entry.node.as_ref().map(|node| format!("{node} ")).unwrap_or_default();
         let undo = if entry.undo { "undo of " } else { "" };
@@ -61,6 +61,7 @@ pub(crate) fn entry_text(entry: &Entry) -> String {
     let mut lines = vec![match entry.kind {
         EntryKind::Command | EntryKind::NodeLog => format!("{time} {host}$ {text}  [{result}]"),
         EntryKind::Failure => format!("{time} {result}: {text}"),
+        EntryKind::Run => format!("{time} {YELLOW}-- {text}{RESET}"),
         EntryKind::Gap => format!("{YELLOW}{text}{RESET}"),
     }];
     for (mark, output) in [("|", &entry.stdout), ("!", &entry.stderr)] {

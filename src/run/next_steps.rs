@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use engine::event::{Event, HookEnd};
+use engine::stop::StopCause;
 use operations::advice::addons::unapplied_correction;
 use operations::advice::next_command::{
     accepting, alternatives, explanation, for_person, for_run, node_rollbacks, verb_for_person,
@@ -190,7 +192,7 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
 /// Returns the last argument of `kup logs` after a pause or a failure. It is empty unless all failures are on one node.
 fn node_for_logs(saved: &RunRecord) -> Option<String> {
     let failures = saved.unsolved_failures();
-    if failures.is_empty() && !saved.scheduler().is_stopped_by_a_problem() {
+    if failures.is_empty() && !is_stopped_by_a_guard(saved) && !saved.scheduler().is_stopped_by_a_problem() {
         return None;
     }
 
@@ -199,11 +201,23 @@ fn node_for_logs(saved: &RunRecord) -> Option<String> {
         let cause = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node());
         let cause = cause.filter(|node| saved.stored.inventory.nodes.contains_key(*node));
         nodes.insert(cause.or(saved.plan().subject(step)));
+        nodes.extend(saved.plan().subject(step).map(Some));
     }
     Some(match Vec::from_iter(nodes)[..] {
         [Some(node)] => format!(" {}", printable(&shell_word(node))),
         _ => String::new(),
     })
+}
+
+/// Returns whether a law, a condition or a hook has stopped the run. None of them fails a step.
+fn is_stopped_by_a_guard(saved: &RunRecord) -> bool {
+    if saved.state().stops.pause.as_ref().is_some_and(|pause| pause.cause == StopCause::Guard) {
+        return true;
+    }
+    let latest = saved.recorded.events.iter().rev().map(|(_, event)| event);
+    let mut since_resume = latest.take_while(|event| !matches!(event, Event::RunResumed { .. }));
+    saved.is_paused()
+        && since_resume.any(|event| matches!(event, Event::HookEnded { end: HookEnd::Stopped(_), .. }))
 }
 
 /// Names the command that repairs a simulated node, if its fault has paused the run. ssh and kubectl do not reach it.

@@ -87,7 +87,7 @@ pub fn actions() -> Actions {
         .with_pending_changes(Arc::new(leftovers::pending_changes::Records))
         .with_applications(applications::new)
         .with_node_tests(node_test::new)
-        .with_node_logs(host::unit_log::of_node)
+        .with_usual_logs(health::usual_logs::find)
 }
 
 /// The modules written in kup, as pairs of the path for `use` and the source text.

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use crate::cli::run::run_key::wait_for;
 use crate::cli::{run_dir, run_id, with_playbook};
 use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::{Kup, binary, tool};
@@ -88,6 +89,67 @@ fn a_failure_without_a_command_adds_the_journals_of_its_node() {
         &log,
         &["== w1 try node", "w1$ journalctl -u containerd", "w1$ journalctl -u kubelet", " failed: "],
     );
+}
+
+#[test]
+fn a_failed_service_and_a_crashed_system_pod_add_their_logs() {
+    for (fault, command) in
+        [("F73@w1", "w1$ journalctl -u iscsid "), ("F35@w1", "$ kup-pod-log kube-system_coredns-")]
+    {
+        let kup = Kup::new();
+        kup.run(&format!("{UPGRADE} --fault {fault}")).exits(3);
+        kup.run("logs").exits(0).prints(command).prints(" -- paused: ");
+    }
+}
+
+#[test]
+fn a_hook_that_stops_the_run_has_its_output() {
+    let text = "playbook \"Hook\"\nstage one { each node in workers { cordon } }\n\
+                on stage one done { read command \"echo not now; exit 5\" on=local }\n";
+    let kup = Kup::new().with("p.kup", text);
+    kup.run("run p.kup --yes --sim 1+1@v1.33.4").exits(3).says("logs: kup logs ");
+    assert_order(
+        &kup.run("logs").exits(0).stdout,
+        &["  | not now", "hook `stage one done` failed: ", " -- paused: "],
+    );
+}
+
+#[test]
+fn a_kill_does_not_hide_a_running_command() {
+    let kup = on_hosts(
+        r#"run command "until test -e HERE/go; do sleep 0.05; done" unless="false" { allow no-undo "it only waits" }"#,
+    );
+    let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
+    let mut run = kup.begin(&format!("run p.kup --yes {OPTIONS}"));
+    wait_for(|| kup.run("logs").stdout.contains("[started]"));
+    run.kill().unwrap();
+    run.wait().unwrap();
+
+    fs::write(kup.path("go"), "").unwrap();
+    kup.run("resume --yes --ssh-config ssh/config").exits(0);
+    let log = kup.run("logs a").exits(0).stdout;
+    assert_order(&log, &["[started]", "process was interrupted", "-- resumed by ", "done'  [exit code 0]"]);
+}
+
+#[test]
+fn the_last_lines_of_an_output_keep_no_private_key_and_no_password() {
+    let kup = on_hosts(
+        r#"run command "cat HERE/key" { allow no-undo "it only prints" }
+           run command "cat HERE/key; exit 1" { allow no-undo "it only prints" }"#,
+    );
+    let body = "MIIEsecret+/\n".repeat(25);
+    let kup = kup.with(
+        "key",
+        format!(
+            "-----BEGIN PRIVATE KEY-----\n{body}-----END PRIVATE KEY-----\nhttps://bob:MIIEsecret@a.example\n"
+        ),
+    );
+    let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
+    kup.run(&format!("run p.kup --yes {OPTIONS}")).exits(3);
+
+    kup.run(&format!("runs pack {} run.kuprun", run_id(&kup))).exits(0);
+    let packed = fs::read_to_string(kup.path("run.kuprun")).unwrap();
+    assert!(packed.contains("END PRIVATE KEY") && !packed.contains("MIIEsecret"), "{packed}");
 }
 
 #[test]
@@ -178,7 +240,7 @@ fn following_prints_each_command_when_it_ends_and_stops_with_the_run() {
     );
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let run = kup.begin(&format!("run p.kup --yes {OPTIONS}"));
-    crate::cli::run::run_key::wait_for(|| kup.path("started").exists());
+    wait_for(|| kup.path("started").exists());
 
     let mut follower = kup.begin("logs -f");
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);

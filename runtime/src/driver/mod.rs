@@ -53,7 +53,7 @@ use crate::session::Session;
 use crate::{local_files, recording};
 use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
-use engine::scheduler::{Input, Operation, Scheduler};
+use engine::scheduler::{Input, Mode, Operation, Scheduler};
 
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
@@ -180,6 +180,15 @@ impl<'a> Driver<'a> {
         let plan = scheduler.plan().clone();
         let log = actions.command_log.clone();
         let log = log.map(|file| Arc::new(CommandLog::new(file, plan.clone(), session.clone())));
+        if let Some(log) = &log
+            && journal.last_at() > 0
+            && matches!(scheduler.state().mode, Mode::Going | Mode::Stopping | Mode::RollingBack)
+        {
+            log.of_run(
+                "the previous kup process was interrupted, so its last commands may be missing here"
+                    .to_string(),
+            );
+        }
         if actions.records_commands {
             let sender = sender.clone();
             let send =
@@ -313,8 +322,12 @@ impl<'a> Driver<'a> {
             if let Some(applications) = &self.executor.applications {
                 applications.note(&event);
             }
-            if let Some(failed) = self.executor.log.as_ref().and_then(|log| log.note(&event)) {
-                self.tasks.cleaning.spawn(failed.write(self.executor.actions.node_logs));
+            for explanation in self.executor.log.iter().flat_map(|log| log.note(&event)) {
+                // Without logs to fetch, the entry precedes those of the next attempt.
+                let mut write = Box::pin(explanation.write(self.executor.actions.find_logs));
+                if (&mut write).now_or_never().is_none() {
+                    self.tasks.cleaning.spawn(write);
+                }
             }
             spans::note(&self.executor.plan, &event);
             (self.sink)(at, &event);

@@ -1,29 +1,24 @@
 //! Writes the command log. A changing command is logged when it ends. A read that exits with an error is often just an answer,
 //! such as that of `test -e`, so it is logged only if its step fails. So are the logs of nodes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dsl::program::Kind;
 use engine::event::{Event, HookEnd};
-use engine::inventory::Node;
 use engine::plan::{Plan, StepId};
-use engine::problem::Failure;
-use futures::future::{BoxFuture, join_all};
+use engine::problem::{Failure, Reason};
+use futures::future::BoxFuture;
 use indexmap::IndexMap;
 
 use super::LogFile;
 use super::entry::{Entry, EntryKind};
-use crate::command_line::describe;
-use crate::port::{Command, Ports};
+use super::explanation::{Explanation, NodeLog, Search};
 use crate::session::Session;
 
 /// How many different failed reads a step keeps. The latest ones are closest to its failure.
 const MAX_FAILED_READS: usize = 8;
-
-/// How long kup waits for the log of a node, which may be down.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 tokio::task_local! {
     static CURRENT: (Arc<CommandLog>, Origin);
@@ -47,23 +42,11 @@ impl Origin {
     }
 }
 
-/// A log on a node, such as the journal of a systemd unit.
-pub struct NodeLog {
-    /// The node.
-    pub node: String,
-    /// The unit or the pod. A failure fetches each one once.
-    pub source: String,
-    /// The read-only command that prints it.
-    pub command: Command,
-}
-
-/// Returns the logs that explain most problems of a node.
-pub type NodeLogs = fn(&Ports, &Node) -> Vec<NodeLog>;
-
 /// Adds a node's log to the command log if the current step fails.
 pub fn on_failure(log: NodeLog) {
     if let Ok((commands, origin)) = CURRENT.try_with(Clone::clone) {
-        commands.steps().entry(origin.step).or_default().add(log);
+        let key = (log.node.clone(), log.source.clone());
+        commands.steps().entry(origin.step).or_default().node_logs.insert(key, log);
     }
 }
 
@@ -72,8 +55,10 @@ pub(crate) struct CommandLog {
     file: Arc<LogFile>,
     plan: Arc<Plan>,
     /// Its ports record nothing, so a failed read of a log is not blamed on a step.
-    session: Session,
-    steps: Mutex<HashMap<Option<StepId>, Evidence>>,
+    pub(super) session: Session,
+    steps: Mutex<BTreeMap<Option<StepId>, Evidence>>,
+    /// When a search has last found each log, by node and source.
+    found_at: Mutex<HashMap<(String, String), Duration>>,
 }
 
 /// What a step adds to the log if it fails.
@@ -82,31 +67,18 @@ struct Evidence {
     /// The last failure of each read, by its host and its command line.
     failed_reads: IndexMap<(Option<String>, String), Entry>,
     /// By node and source.
-    node_logs: IndexMap<(String, String), Command>,
-}
-
-impl Evidence {
-    fn add(&mut self, log: NodeLog) {
-        self.node_logs.insert((log.node, log.source), log.command);
-    }
-}
-
-/// A step that has failed for good. Its entry follows the logs of its nodes, and is also written if kup stops waiting for them.
-pub(crate) struct FailedStep {
-    log: Arc<CommandLog>,
-    origin: Origin,
-    entry: Entry,
-    /// Whether the failure quotes a command.
-    has_output: bool,
-    evidence: Evidence,
+    node_logs: IndexMap<(String, String), NodeLog>,
+    /// What the step waits for, if that is a problem.
+    problem: Option<Reason>,
+    is_undo: bool,
 }
 
 impl CommandLog {
     pub(crate) fn new(file: Arc<LogFile>, plan: Arc<Plan>, session: Session) -> CommandLog {
-        CommandLog { file, plan, session, steps: Mutex::default() }
+        CommandLog { file, plan, session, steps: Mutex::default(), found_at: Mutex::default() }
     }
 
-    fn steps(&self) -> MutexGuard<'_, HashMap<Option<StepId>, Evidence>> {
+    fn steps(&self) -> MutexGuard<'_, BTreeMap<Option<StepId>, Evidence>> {
         self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -121,7 +93,15 @@ impl CommandLog {
 
     /// Logs a command that may have changed something. `entry` lacks the time and the step.
     pub(crate) fn change(&self, entry: Entry) {
-        self.write(self.dated(Origin::current().unwrap_or_default(), entry));
+        let origin = Origin::current().unwrap_or_default();
+
+        // The step has acted on those answers, for example by pulling a missing image.
+        if !entry.failed
+            && let Some(evidence) = self.steps().get_mut(&origin.step)
+        {
+            evidence.failed_reads.retain(|(host, _), _| *host != entry.host);
+        }
+        self.write(self.dated(origin, entry));
     }
 
     /// Keeps a failed read until its step ends.
@@ -146,99 +126,120 @@ impl CommandLog {
         }
     }
 
-    /// Follows an event of the journal. Returns the step that it ends with a failure, if any.
-    pub(crate) fn note(self: &Arc<Self>, event: &Event) -> Option<FailedStep> {
+    /// Logs what happens to the whole run.
+    pub(crate) fn of_run(&self, text: String) {
+        self.write(self.dated(Origin::default(), Entry { kind: EntryKind::Run, text, ..Entry::default() }));
+    }
+
+    /// Follows an event of the journal. Returns the problems that it reports, whose logs still have to be fetched.
+    pub(crate) fn note(self: &Arc<Self>, event: &Event) -> Vec<Explanation> {
         match event {
             Event::StepDone { step, .. } | Event::StepSkipped { step, .. } | Event::UndoDone { step } => {
-                drop(self.steps().remove(&Some(*step)))
+                self.steps().remove(&Some(*step));
             }
+            Event::UndoStarted { step, .. } => self.steps().entry(Some(*step)).or_default().is_undo = true,
+            Event::StepWaiting { step, reason, .. } => {
+                let is_problem = reason.culprit.is_some() || !reason.causes().is_empty();
+                self.steps().entry(Some(*step)).or_default().problem = is_problem.then(|| reason.clone());
+            }
+
             Event::AttemptFailed { step, attempt, failure, .. } => {
-                self.retried(Origin::of(*step, false), format!("attempt {attempt} failed"), failure);
+                return vec![self.retried(Origin::of(*step, false), *attempt, failure)];
             }
             Event::UndoRetried { step, attempt, failure, .. } => {
-                self.retried(Origin::of(*step, true), format!("attempt {attempt} failed"), failure);
+                return vec![self.retried(Origin::of(*step, true), *attempt, failure)];
             }
             Event::StepFailed { step, failure, .. } => {
-                return Some(self.failed(Origin::of(*step, false), failure));
+                return vec![self.stopped(Origin::of(*step, false), "failed", failure)];
             }
             Event::UndoFailed { step, failure } => {
-                return Some(self.failed(Origin::of(*step, true), failure));
+                return vec![self.stopped(Origin::of(*step, true), "failed", failure)];
             }
-            Event::HookEnded { end: HookEnd::Stopped(why) | HookEnd::Failed(why), .. } => {
-                self.write_failed_reads(None);
-                self.write(self.failure(
-                    Origin::default(),
-                    "hook failed".to_string(),
-                    &Failure::last(why.clone()),
-                ));
+            Event::HookEnded { fired, end: HookEnd::Stopped(why) | HookEnd::Failed(why) } => {
+                let result = format!("hook `{}` failed", self.plan.hooks[fired.hook as usize].text);
+                return vec![self.stopped(Origin::default(), &result, &Failure::last(why.clone()))];
             }
             Event::HookEnded { .. } => drop(self.steps().remove(&None)),
+
+            Event::RunPaused { reason } => {
+                self.of_run(format!("paused: {reason}"));
+                return self.open_waits();
+            }
+            Event::RunResumed { by, .. } => self.of_run(format!("resumed by {by}")),
+            Event::RollbackStarted { .. } => self.of_run("the rollback starts".to_string()),
             _ => {}
         }
-        None
+        Vec::new()
     }
 
-    /// Logs a failure that kup retries. Only the last attempt gets the details, which are usually the same.
-    fn retried(&self, origin: Origin, result: String, failure: &Failure) {
-        self.write_failed_reads(origin.step);
-        self.write(Entry { stdout: String::new(), ..self.failure(origin, result, failure) });
+    /// Explains a failure that kup retries. Later attempts usually repeat the first one, so they get no logs.
+    fn retried(self: &Arc<Self>, origin: Origin, attempt: u32, failure: &Failure) -> Explanation {
+        let mut node_logs = Vec::new();
+        if let Some(evidence) = self.steps().get_mut(&origin.step) {
+            self.write_failed_reads(evidence);
+            evidence.problem = None;
+            if attempt == 1 {
+                node_logs.extend(evidence.node_logs.values().cloned());
+            }
+        }
+
+        let entry = Entry {
+            stdout: String::new(),
+            ..Entry::of_failure(&format!("attempt {attempt} failed"), failure)
+        };
+        Explanation { log: self.clone(), origin, entry, node_logs, search: Search::Nowhere }
     }
 
-    fn failed(self: &Arc<Self>, origin: Origin, failure: &Failure) -> FailedStep {
-        self.write_failed_reads(origin.step);
-        let evidence = self.steps().remove(&origin.step).unwrap_or_default();
-        let entry = self.failure(origin, "failed".to_string(), failure);
-        FailedStep { log: self.clone(), origin, entry, has_output: !failure.output.is_empty(), evidence }
+    fn stopped(self: &Arc<Self>, origin: Origin, result: &str, failure: &Failure) -> Explanation {
+        let mut evidence = self.steps().remove(&origin.step).unwrap_or_default();
+        self.write_failed_reads(&mut evidence);
+        let entry = Entry::of_failure(result, failure);
+
+        // The logs of Kubernetes do not explain a user's command, and a node's journals add little to a known error.
+        let kind = origin.step.map(|id| self.plan.step(id).kind);
+        let is_explained = !failure.output.is_empty() || !evidence.node_logs.is_empty();
+        let search = match (kind, &entry.host) {
+            (None | Some(Kind::Command | Kind::Query), _) => Search::Nowhere,
+            (_, Some(node)) if !is_explained => Search::Node(node.clone()),
+            _ => Search::Cluster,
+        };
+        Explanation {
+            log: self.clone(),
+            origin,
+            entry,
+            node_logs: evidence.node_logs.into_values().collect(),
+            search,
+        }
     }
 
-    fn write_failed_reads(&self, step: Option<StepId>) {
-        let reads = self.steps().get_mut(&step).map(|evidence| std::mem::take(&mut evidence.failed_reads));
-        for entry in reads.unwrap_or_default().into_values() {
+    /// Explains the waits that a pause has interrupted, so that they never fail.
+    fn open_waits(self: &Arc<Self>) -> Vec<Explanation> {
+        let mut waits = Vec::new();
+        for (step, evidence) in self.steps().iter_mut() {
+            if let Some(reason) = evidence.problem.take() {
+                let failure =
+                    Failure { culprit: reason.culprit.clone(), ..Failure::last(reason.to_string()) };
+                waits.push((Origin { step: *step, is_undo: evidence.is_undo }, failure));
+            }
+        }
+        waits.iter().map(|(origin, failure)| self.stopped(*origin, "still waiting", failure)).collect()
+    }
+
+    fn write_failed_reads(&self, evidence: &mut Evidence) {
+        for (_, entry) in evidence.failed_reads.drain(..) {
             self.write(entry);
         }
     }
 
-    fn failure(&self, origin: Origin, result: String, failure: &Failure) -> Entry {
-        let mut details = failure.output.clone();
-        if !failure.hint.is_empty() {
-            details += &format!("\nhint: {}", &*failure.hint);
-        }
-        let entry = Entry {
-            kind: EntryKind::Failure,
-            host: failure.culprit.as_ref().and_then(|culprit| culprit.as_node()).map(str::to_string),
-            text: failure.message.clone(),
-            result,
-            failed: true,
-            stdout: details.trim_start_matches('\n').to_string(),
-            ..Entry::default()
-        };
-        self.dated(origin, entry)
+    /// Returns whether no search has found this log within the given time.
+    pub(super) fn is_new(&self, log: &NodeLog, within: Duration) -> bool {
+        let now = self.session.ports.clock.now();
+        let mut found_at = self.found_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = found_at.insert((log.node.clone(), log.source.clone()), now);
+        earlier.is_none_or(|earlier| now > earlier + within)
     }
 
-    /// Returns the entry for the log of a node, or for the reason why it is missing.
-    async fn fetch(&self, origin: Origin, node: &str, command: &Command) -> Option<Entry> {
-        let ports = &self.session.ports;
-        let shell = ports.shells.on(&self.session.inventory.nodes.get(node)?.ssh);
-        let ended = tokio::select! {
-            biased;
-            ended = shell.run(command) => ended.map_err(|error| error.to_string()),
-            () = ports.clock.sleep(TIMEOUT) => Err(format!("no answer within {}s", TIMEOUT.as_secs())),
-        };
-
-        let entry = match ended {
-            Ok(output) => Entry::of_output(&output, command.sensitive),
-            Err(result) => Entry { result, failed: true, ..Entry::default() },
-        };
-        let text = describe(&self.session, command).0;
-        Some(
-            self.dated(
-                origin,
-                Entry { kind: EntryKind::NodeLog, host: Some(node.to_string()), text, ..entry },
-            ),
-        )
-    }
-
-    fn write(&self, entry: Entry) {
+    pub(super) fn write(&self, entry: Entry) {
         // An entry has only strings and numbers, so this cannot fail.
         if let Ok(line) = serde_json::to_string(&entry.cleaned(&self.session.secrets)) {
             self.file.append(&(line + "\n"));
@@ -246,7 +247,7 @@ impl CommandLog {
     }
 
     /// Adds the time and the step to an entry.
-    fn dated(&self, Origin { step, is_undo }: Origin, entry: Entry) -> Entry {
+    pub(super) fn dated(&self, Origin { step, is_undo }: Origin, entry: Entry) -> Entry {
         Entry {
             time: u64::try_from(self.session.ports.clock.wall().as_millis()).unwrap_or(u64::MAX),
             step: step.map(|id| self.plan.step(id).key.clone()),
@@ -254,36 +255,5 @@ impl CommandLog {
             undo: is_undo,
             ..entry
         }
-    }
-}
-
-impl FailedStep {
-    /// Logs the failure after the logs that its verb has named. If neither they nor a command explain it, adds those of the node that caused it.
-    pub(crate) async fn write(mut self, node_logs: Option<NodeLogs>) {
-        let kind = self.origin.step.map(|id| self.log.plan.step(id).kind);
-        let is_of_user = matches!(kind, Some(Kind::Command | Kind::Query));
-        let cause = self.entry.host.as_ref().and_then(|name| self.log.session.inventory.nodes.get(name));
-        if let (Some(node_logs), Some(node)) = (node_logs, cause)
-            && !is_of_user
-            && !self.has_output
-            && self.evidence.node_logs.is_empty()
-        {
-            for log in node_logs(&self.log.session.ports, node) {
-                self.evidence.add(log);
-            }
-        }
-
-        let logs = self.evidence.node_logs.iter();
-        let fetches: Vec<_> =
-            logs.map(|((node, _), command)| self.log.fetch(self.origin, node, command)).collect();
-        for entry in join_all(fetches).await.into_iter().flatten() {
-            self.log.write(entry);
-        }
-    }
-}
-
-impl Drop for FailedStep {
-    fn drop(&mut self) {
-        self.log.write(std::mem::take(&mut self.entry));
     }
 }

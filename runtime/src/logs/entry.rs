@@ -1,10 +1,11 @@
 //! One line of the command log, and the cleaning of its output.
 
 use dsl::printed::printable;
+use engine::problem::Failure;
 use serde::{Deserialize, Serialize};
 
 use crate::port::Output;
-use crate::secret::{MASK, Secrets};
+use crate::secret::{Secrets, without_keys};
 
 /// The maximum number of bytes that an entry keeps of stdout, and of stderr.
 const MAX_OUTPUT: usize = 1 << 20;
@@ -46,8 +47,10 @@ pub enum EntryKind {
     Command,
     /// A log that kup fetched from a node because a step failed.
     NodeLog,
-    /// A failed attempt, undo or hook.
+    /// A failed attempt, undo or hook, or a wait that a pause has interrupted.
     Failure,
+    /// A pause, a resume, a rollback or an interruption of the whole run.
+    Run,
     /// Lost entries.
     Gap,
 }
@@ -61,6 +64,23 @@ impl Entry {
     pub(crate) fn of_output(output: &Output, is_sensitive: bool) -> Entry {
         let Output { code, stdout, stderr } = if is_sensitive { output.hidden() } else { output.clone() };
         Entry { result: format!("exit code {code}"), failed: code != 0, stdout, stderr, ..Entry::default() }
+    }
+
+    /// Returns the entry for a failure, without its time and its step.
+    pub(super) fn of_failure(result: &str, failure: &Failure) -> Entry {
+        let mut details = failure.output.clone();
+        if !failure.hint.is_empty() {
+            details += &format!("\nhint: {}", &*failure.hint);
+        }
+        Entry {
+            kind: EntryKind::Failure,
+            host: failure.culprit.as_ref().and_then(|culprit| culprit.as_node()).map(str::to_string),
+            text: failure.message.clone(),
+            result: result.to_string(),
+            failed: true,
+            stdout: details.trim_start_matches('\n').to_string(),
+            ..Entry::default()
+        }
     }
 
     /// Returns the entry as it may be stored: printable, without secrets, and within the size limit.
@@ -81,31 +101,15 @@ fn cleaned(output: String, secrets: &Secrets) -> String {
     }
 
     // A progress bar redraws its line after each carriage return.
-    let lines = secrets.mask(output).replace("\r\n", "\n").replace('\r', "\n");
+    let masked = secrets.mask(output);
+    let last_drawn = masked
+        .trim_end()
+        .lines()
+        .map(|line| line.rsplit('\r').find(|part| !part.is_empty()).unwrap_or_default());
+    let lines = Vec::from_iter(last_drawn).join("\n");
+
     // Color codes can hide a secret from the first pass. The cut comes last, because it could split one.
     shortened(without_keys(&secrets.mask(printable(&lines))))
-}
-
-/// Masks private keys in PEM files and kubeconfigs. kup knows nothing about these, but a script may print one.
-fn without_keys(output: &str) -> String {
-    const IN_KUBECONFIG: &str = "client-key-data: ";
-    let is_base64 =
-        |line: &str| line.trim().bytes().all(|b| b.is_ascii_alphanumeric() || b"+/=".contains(&b));
-
-    let mut kept = Vec::new();
-    let mut is_in_key = false;
-    for line in output.trim_end().lines() {
-        if is_in_key && is_base64(line) {
-            continue;
-        }
-        is_in_key = line.contains("-----BEGIN ") && line.ends_with("PRIVATE KEY-----");
-        match line.split_once(IN_KUBECONFIG) {
-            _ if is_in_key => kept.push(format!("{line}\n{MASK}")),
-            Some((before, _)) => kept.push(format!("{before}{IN_KUBECONFIG}{MASK}")),
-            None => kept.push(line.to_string()),
-        }
-    }
-    kept.join("\n")
 }
 
 /// Removes the middle of an output that exceeds the limit.
@@ -144,7 +148,7 @@ mod tests {
                       client-key-data: LS0tLS1C\n10%\r100%\r\ndone";
         assert_eq!(
             cleaned(output.to_string(), &Secrets::closed()),
-            "-----BEGIN EC PRIVATE KEY-----\n***\n-----END EC PRIVATE KEY-----\n    client-key-data: ***\n10%\n100%\ndone"
+            "-----BEGIN EC PRIVATE KEY-----\n***\n-----END EC PRIVATE KEY-----\n    client-key-data: ***\n100%\ndone"
         );
     }
 }

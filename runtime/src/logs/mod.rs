@@ -9,12 +9,14 @@
 mod commands;
 pub mod debug;
 mod entry;
+mod explanation;
 mod file;
 mod reader;
 
+pub use commands::on_failure;
 pub(crate) use commands::{CommandLog, Origin};
-pub use commands::{NodeLog, NodeLogs, on_failure};
 pub use entry::{Entry, EntryKind};
+pub use explanation::{FindLogs, NodeLog};
 pub use file::LogFile;
 pub(crate) use file::{files_in, is_log};
 pub use reader::Reader;

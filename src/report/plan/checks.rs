@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::reasons::{Entry, Reason, Topic};
-use operations::wording::{count, first_of};
+use operations::wording::count;
 
 use super::PlanView;
 use super::section::{Line, Section};
@@ -33,7 +33,7 @@ impl PlanView<'_> {
         let blockers: IndexSet<String> =
             self.verdict.blockers.iter().map(|why| one_line(&why.about)).collect();
         if depth >= Depth::Details && !blockers.is_empty() {
-            let text = format!("blocked by {}; the details follow", first_of(&Vec::from_iter(blockers)));
+            let text = format!("blocked by {}; the details follow", Vec::from_iter(blockers).join(", "));
             section.lines.push(Line::Text(self.mark(RED, "✗"), text));
             for entry in self.verdict.blockers.iter().flat_map(|blocker| &blocker.entries) {
                 section.lines.push(Line::Text("    ".to_string(), one_line(&entry.line())));

@@ -39,7 +39,7 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     let printed = output.stdout.clone();
     let Output { stdout: masked, stderr, .. } = shown(cx, output);
     if !cx.gives {
-        let tail = failure::tail(&masked);
+        let tail = failure::tail(&cx.secrets.mask(masked));
         let lines: Vec<&str> = tail.lines().collect();
         return Ok(lines[lines.len().saturating_sub(3)..].join("\n"));
     }

@@ -25,6 +25,7 @@ pub(crate) mod pod;
 pub(crate) mod probe;
 pub(crate) mod rollout;
 pub(crate) mod servers;
+pub(crate) mod usual_logs;
 
 /// An identifier for the current start of each static pod, by pod name. If it changes between two
 /// checks, the pod has restarted, even if it is Ready again.

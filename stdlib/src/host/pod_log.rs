@@ -20,8 +20,16 @@ pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
 /// Adds the log of a system pod to the run's log if the current step fails. That of an application can contain user data.
 pub(crate) fn log_on_failure(host: &Host, namespace: &str, pod: &str) {
     if host.has_systemd() {
-        let source = format!("{namespace}/{pod}");
-        logs::on_failure(NodeLog { node: host.name.clone(), source, command: command(namespace, pod) });
+        logs::on_failure(node_log(host, namespace, pod));
+    }
+}
+
+/// Returns the log of a pod, for the run's log.
+pub(crate) fn node_log(host: &Host, namespace: &str, pod: &str) -> NodeLog {
+    NodeLog {
+        node: host.name.clone(),
+        source: format!("{namespace}/{pod}"),
+        command: command(namespace, pod),
     }
 }
 

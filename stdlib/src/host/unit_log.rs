@@ -1,10 +1,9 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
 use runtime::logs::{self, NodeLog};
-use runtime::port::Ports;
 
 use crate::basics::*;
-use crate::host::{Host, cause, failure, rancher, runtimes};
+use crate::host::{Host, cause, failure, runtimes};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
@@ -86,17 +85,8 @@ pub(crate) fn log_failed_jobs(host: &Host, output: &Output) {
     }
 }
 
-/// Returns the journals that explain most problems of a node: those of its container runtime and its kubelet.
-pub(crate) fn of_node(ports: &Ports, node: &Node) -> Vec<NodeLog> {
-    let host = Host::on(ports, node);
-    if !host.has_systemd() || node.outside_cluster {
-        return Vec::new();
-    }
-    let units = runtimes::units(node).into_iter().take(1).chain([rancher::kubelet_unit(&host)]);
-    units.map(|unit| recent_journal(&node.name, unit)).collect()
-}
-
-fn recent_journal(node: &str, unit: &str) -> NodeLog {
+/// Returns the end of a unit's journal, with times.
+pub(crate) fn recent_journal(node: &str, unit: &str) -> NodeLog {
     // With `--since`, systemd 252 prints the first lines instead of the last.
     let argv = ["journalctl", "-u", unit, "-n", LINES_TO_LOG, "--no-pager", "-o", "short-iso"];
     NodeLog { node: node.to_string(), source: unit.to_string(), command: Command::read(argv).as_root() }

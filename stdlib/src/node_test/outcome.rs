@@ -12,6 +12,7 @@ use super::facts::{
 use super::verdict::Verdict;
 use super::{Tester, hints, in_api, new_node};
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
+use crate::host::unit_log;
 use crate::scheduling::balancers;
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
 use crate::verb::*;
@@ -124,6 +125,10 @@ impl Verdict {
     pub(super) async fn failure(self, cx: &Context, node: &Node, culprit: Culprit) -> Failure {
         let mut texts = Vec::new();
         for loss in &self.losses {
+            if loss.name.ends_with(".service") {
+                unit_log::log_on_failure(&Host::named(cx, node), &loss.name);
+            }
+
             let (_, name) = &loss.fact;
             let elsewhere =
                 if self.look.fails_elsewhere.contains(name) { ", also for other nodes" } else { "" };
