@@ -149,6 +149,8 @@ pub struct Context {
     /// if the installed version runs already. For a step that waits, whether a step of the user may have changed a control
     /// plane node or an etcd host.
     pub has_new_settings: bool,
+    /// Whether a step of the run may back up files, so that commands must record their edits of them.
+    pub has_backups: bool,
     /// Whether the call belongs to the rollback of one node, whose kubelet may be broken until a later undo.
     pub repairs_node: bool,
     /// The names of the findings that a person has accepted, such as `data-loss@shop/cache`.

@@ -88,6 +88,7 @@ impl Scenario {
             gives: false,
             again: false,
             has_new_settings: false,
+            has_backups: true,
             repairs_node: false,
             accepted: Vec::new(),
             applications: None,

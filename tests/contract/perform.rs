@@ -97,6 +97,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         gives: step.kind != dsl::program::Kind::File,
         again: false,
         has_new_settings: false,
+        has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,

@@ -131,6 +131,7 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         gives: false,
         again: false,
         has_new_settings: false,
+        has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,

@@ -10,6 +10,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use dsl::program::Role;
 use dsl::value::{Type, Value};
 use engine::check::{Returned, is_pending};
 use engine::problem::{Awaited, Reason, culprit::LastingProblem};
@@ -29,7 +30,7 @@ use crate::step_warnings::StepWarnings;
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
-use engine::plan::{Plan, StepId, UndoStep};
+use engine::plan::{Plan, Step, StepId, UndoStep};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
@@ -87,6 +88,7 @@ pub(super) struct Executor {
     pub(super) node_tests: Option<Arc<dyn NodeTests>>,
     pub(super) log: Option<Arc<CommandLog>>,
     warnings: StepWarnings,
+    has_backups: bool,
 }
 
 impl Executor {
@@ -104,6 +106,7 @@ impl Executor {
         let session = Arc::new(session);
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
         Executor {
+            has_backups: plan.steps.iter().any(may_back_up),
             plan,
             actions,
             nodes,
@@ -661,6 +664,7 @@ impl Executor {
             gives: false,
             again,
             has_new_settings,
+            has_backups: self.has_backups,
             repairs_node,
             accepted,
             applications: self.applications.clone(),
@@ -777,6 +781,12 @@ impl Executor {
             }
         }
     }
+}
+
+/// Returns false if a step certainly saves no file for its undo.
+fn may_back_up(step: &Step) -> bool {
+    let keeps_nothing = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
+    step.changes() && !keeps_nothing
 }
 
 /// Returns the failure of a step that has not answered within `limit` milliseconds.

@@ -51,8 +51,9 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
         return start_detached(cx, host, command).await;
     }
 
-    // A command with `keeps` undoes its own edits.
-    let own = if kept_files::has_any(cx) { OwnEdits::default() } else { OwnEdits::read(cx, host).await? };
+    // A command with `keeps` undoes its own edits. The read costs a round trip, which doubles the time of a short command.
+    let reports_edits = cx.has_backups && !kept_files::has_any(cx);
+    let own = if reports_edits { OwnEdits::read(cx, host).await? } else { OwnEdits::default() };
     let old = own.states(host).await.or_log();
     let output = match run(cx, host, command).await? {
         OnceOutput::Ran(output) => output,

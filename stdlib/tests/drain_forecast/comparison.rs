@@ -138,6 +138,7 @@ impl Case {
             gives: false,
             again: false,
             has_new_settings: false,
+            has_backups: true,
             repairs_node: false,
             accepted: Vec::new(),
             applications: None,

@@ -85,6 +85,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         gives: false,
         again: false,
         has_new_settings: false,
+        has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,
