@@ -313,7 +313,8 @@ fn goes_through_all(tools: Tools, version: &str) {
         assert!(again.to_string().ends_with(" is free"), "{again}");
 
         let into = ("into", Value::Path("saved".into()));
-        let all = [into.clone(), ("tested", Value::Bool(true))];
+        let tested = ("tested", Value::Bool(true));
+        let all = [into.clone(), tested, ("encrypt_to", Value::List(Vec::new()))];
         let saved = perform(&members, "etcd backup", "e2", &all).await.expect("it is saved");
         assert!(matches!(saved.get("keys"), Some(Value::Number(keys)) if *keys > 0), "{saved}");
         assert_eq!(saved.get("tested"), Some(&Value::Bool(true)));
@@ -346,7 +347,13 @@ fn goes_through_all(tools: Tools, version: &str) {
         // This snapshot is encrypted, and only the holder of the key can read it.
         let key = age::x25519::Identity::generate();
         let to = Value::List(vec![Value::Text(key.to_public().to_string())]);
-        let sealed = perform(&members, "etcd snapshot", "e2", &[into, ("encrypt_to", to)]).await;
+        let sealed = perform(
+            &members,
+            "etcd snapshot",
+            "e2",
+            &[into, ("encrypt_to", to), ("tested", Value::Bool(false))],
+        )
+        .await;
         let sealed = fs::read(self::path(&sealed.expect("it is saved"))).expect("a file");
         assert!(sealed.starts_with(b"age-encryption.org/v1\n"));
         let opened = age::decrypt(&key, &sealed).expect("its key opens it");

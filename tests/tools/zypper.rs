@@ -249,13 +249,19 @@ fn a_system_update_with_zypper_changes_neither_kubernetes_nor_the_minor_version_
         fs::create_dir_all(system.file("/proc/sys/kernel/random")).unwrap();
         fs::write(system.file("/proc/sys/kernel/random/boot_id"), "1").unwrap();
         let reboot = operations::library::actions().get("reboot").unwrap().clone();
-        assert!(matches!(reboot.check(&system.step("reboot", &[])).await, Ok(Check::Done(_))));
+        assert!(matches!(
+            reboot.check(&system.step("reboot", &[("always", Value::Bool(false))])).await,
+            Ok(Check::Done(_))
+        ));
         // libzypp has used both places.
         for folder in ["/run", "/var/run"] {
             fs::create_dir_all(system.file(folder)).unwrap();
             fs::write(system.file(folder) + "/reboot-needed", "").unwrap();
         }
-        assert!(matches!(reboot.check(&system.step("reboot", &[])).await, Ok(Check::Needs { .. })));
+        assert!(matches!(
+            reboot.check(&system.step("reboot", &[("always", Value::Bool(false))])).await,
+            Ok(Check::Needs { .. })
+        ));
     });
 }
 
