@@ -38,7 +38,7 @@ def logs(trial: Any) -> None:
     expect_in_logs(trial, worker, "kubeadm upgrade node", "read-only file system", "journalctl -u kubelet", " failed: ")
 
     # The old kubelet is still running, so only the new one reads this typo.
-    cluster.on(worker, f"umount {CONFIG} && echo KUBELET_EXTRA_ARGS=--max-pod=50 > {DEFAULTS}")
+    cluster.on(worker, f"mount -o remount,bind,rw {CONFIG} && echo KUBELET_EXTRA_ARGS=--max-pod=50 > {DEFAULTS}")
     assert enter(trial, printed(trial, "kup resume")) == PAUSED, "the kubelet does not pause the run"
     trial.pauses.append(f"the kubelet of {worker} does not start")
     expect_in_logs(trial, worker, "Setting up kubelet", "systemctl restart kubelet", "journalctl -u kubelet", "--max-pod", " failed: ")
