@@ -36,11 +36,8 @@ macro_rules! docs {
 /// All pages in the folder `docs`, except its table of pages and the pages for developers in `design`. Add new pages here and to
 /// that table.
 static PAGES: &[Page] = docs![
-    "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "gates"
-    "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request" "guides/customise" "guides/fleets"
-    "guides/maintain" "guides/managed" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/runtime"
-    "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "metrics" "node-test" "run-rules" "security"
-    "settings" "simulator" "troubleshooting"
+    "air-gap" "automation" "commands" "customize" "drains" "findings" "getting-started" "how-it-works" "json" "maintain" "managed"
+    "measurements" "monitoring" "production" "requirements" "roll-back" "runtime" "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.

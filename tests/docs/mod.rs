@@ -244,7 +244,7 @@ fn documents() -> Vec<PathBuf> {
 
 #[test]
 fn the_playbooks_in_the_readme_and_the_guide_change_nothing_in_a_second_run() {
-    for page in ["README.md", "docs/guides/write-a-playbook.md"] {
+    for page in ["README.md", "docs/write-a-playbook.md"] {
         let mut playbooks = blocks_of(&repository().join(page));
         playbooks.retain(|(_, language, _)| language == "kup");
         assert!(!playbooks.is_empty(), "{page}");

@@ -25,7 +25,7 @@ const PLACES: [&str; 8] = [
 /// The files whose versions are measured, generated, or defined there.
 const EXEMPT: [&str; 7] = [
     "docs/commands.md",
-    "docs/compatibility.md",
+    "docs/requirements.md",
     "docs/json.md",
     "docs/run.svg",
     "docs/settings.md",

@@ -115,7 +115,7 @@ fn the_other_playbooks_succeed_on_a_real_cluster() {
     runner.run("run std/rollback-worker --yes --set to=v1.33.13", 0);
     assert_eq!(runner.lab.kubectl(&versions), "v1.34.4 v1.34.4 v1.34.4 v1.33.13 v1.33.13");
 
-    // v1.33 cannot read an object of an API that v1.34 has added, as `docs/guides/roll-back.md` says.
+    // v1.33 cannot read an object of an API that v1.34 has added, as `docs/roll-back.md` says.
     let class = runner.lab.folder.path().join("class.yaml");
     fs::write(&class, CLASS).expect("an object");
     runner.lab.kubectl(&["apply", "-f", &class.display().to_string()]);

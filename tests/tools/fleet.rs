@@ -1,4 +1,4 @@
-//! The files of `docs/guides/fleets.md` for schedulers, the metrics of a fleet, and its Jobs on a real API server.
+//! The files of `docs/automation.md` for schedulers, the metrics of a fleet, and its Jobs on a real API server.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::support::{Kup, binary, repository, tool};
 
 /// Returns the code block of the guide whose first line names a file.
 fn file(name: &str) -> String {
-    let guide = fs::read_to_string(repository().join("docs/guides/fleets.md")).unwrap();
+    let guide = fs::read_to_string(repository().join("docs/automation.md")).unwrap();
     let (_, rest) =
         guide.split_once(&format!("\n# {name}\n")).unwrap_or_else(|| panic!("the guide has no {name}"));
     rest.split("```").next().unwrap().to_string()

@@ -1,5 +1,5 @@
 //! Clusters of other makers: managed ones (EKS, GKE, AKS), k3s and RKE2, and Windows workers. These verbs are experimental:
-//! `docs/compatibility.md` says how they were tested. Each header file has the name of its module.
+//! `docs/requirements.md` says how they were tested. Each header file has the name of its module.
 
 use runtime::action::{Verb, verb};
 

@@ -1,5 +1,5 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
-//! `docs/control-plane-steps.md` lists them.
+//! `docs/how-it-works.md` lists them.
 
 use dsl::program::Role;
 use engine::checkpoint_schedule::Schedule;

@@ -185,7 +185,7 @@ fn the_manual_and_the_shipped_playbooks_use_one_spelling_for_each_purpose() {
             for other in others {
                 assert!(
                     !text.contains(other),
-                    "{} has `{other}`; see docs/guides/customise.md",
+                    "{} has `{other}`; see docs/customize.md",
                     path.display()
                 );
             }

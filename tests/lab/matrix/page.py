@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """page.py [--check]: writes the measured parts of the pages from results.jsonl, or only checks them.
 
-The README gets the headline, docs/compatibility.md the figures for users, and tests/lab/RESULTS.md the single runs."""
+The README gets the headline, docs/requirements.md the figures for users, and tests/lab/RESULTS.md the single runs."""
 
 import collections
 import json
@@ -488,7 +488,7 @@ def single_runs(results: list[dict]) -> list[str]:
 
 
 # Each page with its measured part.
-PAGES = {"README.md": headline, "docs/compatibility.md": figures, "tests/lab/RESULTS.md": single_runs}
+PAGES = {"README.md": headline, "docs/requirements.md": figures, "tests/lab/RESULTS.md": single_runs}
 
 
 def text(page: str) -> str:

@@ -359,12 +359,12 @@ mod tests {
                 used.difference(&sent).filter(|name| !labels.contains(*name)).collect();
             assert!(unknown.is_empty() && !used.is_empty(), "{file} has {unknown:?}, but kup sends {sent:?}");
         }
-        let documented = used("docs/metrics.md");
+        let documented = used("docs/monitoring.md");
         let missing: Vec<&String> =
             sent.iter().filter(|name| !documented.contains(*name) && !name.ends_with("_bucket")).collect();
-        assert!(missing.is_empty(), "docs/metrics.md does not describe {missing:?}");
+        assert!(missing.is_empty(), "docs/monitoring.md does not describe {missing:?}");
         let unknown: Vec<&String> =
             documented.difference(&sent).filter(|name| !labels.contains(*name)).collect();
-        assert!(unknown.is_empty(), "docs/metrics.md has {unknown:?}, but kup sends {sent:?}");
+        assert!(unknown.is_empty(), "docs/monitoring.md has {unknown:?}, but kup sends {sent:?}");
     }
 }
