@@ -28,7 +28,7 @@ pub(super) fn target(from: &str, link: &str) -> Target {
     }
     let path = resolved(from, file);
     if let Some(page) = pages::all().find(|page| page.path == path) {
-        return to(file_of(page.name) + anchor, format!("kup doc {}", page.topic()));
+        return to(file_of(page.name) + anchor, format!("kup doc {}", page.name));
     }
     if matches!(path.as_str(), "README.md" | "docs/README.md" | "docs") {
         return to(file_of("index"), "kup doc".to_string());
@@ -71,17 +71,17 @@ mod tests {
             let Target { address, in_terminal } = target(from, link);
             format!("{} | {in_terminal}", address.unwrap_or_default())
         };
-        assert_eq!(leads("docs/json.md", "access.md#roles"), "access.html#roles | kup doc access");
-        assert_eq!(leads("docs/guides/a.md", "../../dsl/reference.md"), "language.html | kup doc language");
-        assert_eq!(leads("docs/json.md", "install.md"), "install.html | kup doc install");
-        assert_eq!(leads("docs/access.md", "#sudo"), "#sudo | ");
-        assert_eq!(leads("docs/access.md", "README.md"), "index.html | kup doc");
+        assert_eq!(leads("docs/json.md", "drains.md#jobs"), "drains.html#jobs | kup doc drains");
+        assert_eq!(leads("docs/drains.md", "../dsl/reference.md"), "language.html | kup doc language");
+        assert_eq!(leads("docs/json.md", "runtime.md"), "runtime.html | kup doc runtime");
+        assert_eq!(leads("docs/drains.md", "#sudo"), "#sudo | ");
+        assert_eq!(leads("docs/drains.md", "README.md"), "index.html | kup doc");
         let playbook = "playbook-std-os-patch.html | kup doc std/os-patch";
-        assert_eq!(leads("docs/access.md", "../playbooks/os-patch.kup"), playbook);
+        assert_eq!(leads("docs/drains.md", "../playbooks/os-patch.kup"), playbook);
         assert_eq!(leads("dsl/reference.md", "pages/K0801.md"), "codes.html#k0801 | kup explain K0801");
-        assert_eq!(leads("docs/access.md", "../tests/lab/README.md"), " | tests/lab/README.md");
+        assert_eq!(leads("docs/drains.md", "../tests/lab/README.md"), " | tests/lab/README.md");
         assert_eq!(
-            leads("docs/access.md", "https://a.example/#b"),
+            leads("docs/drains.md", "https://a.example/#b"),
             "https://a.example/#b | https://a.example/#b"
         );
     }

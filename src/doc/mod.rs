@@ -266,7 +266,7 @@ impl Playbook {
         };
         let mut text = self.text.trim_end().to_string();
         if !self.params.is_empty() {
-            text += "\n\n# `--set NAME=VALUE` gives a value to these parameters and settings:";
+            text += "\n\n# Parameters and settings (override them with `--set NAME=VALUE`):";
             text.extend(
                 self.params.iter().map(|param| format!("\n#   {:<38}  {}", declaration(param), param.doc)),
             );

@@ -1,14 +1,16 @@
-//! The pages of the documentation. They are part of the binary. `docs/README.md` sorts them into two books.
+//! The pages of the documentation. They are part of the binary. `docs/README.md` sorts them into groups.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use pulldown_cmark::{Event, HeadingLevel, Parser, Tag};
+
 use super::links::resolved;
 
-/// A page.
-#[derive(Debug)]
+/// A page, or one of its sections.
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Page {
-    /// The path below `docs`, without its ending: `access` or `guides/roll-back`.
+    /// The name that users pass to `kup doc`: the file name without `.md`.
     pub(crate) name: &'static str,
     /// The path in the repository. The links of the page start at its folder.
     pub(crate) path: &'static str,
@@ -16,7 +18,7 @@ pub(crate) struct Page {
     pub(crate) text: &'static str,
 }
 
-/// A book of the manual.
+/// A group of pages in the table of contents.
 pub(crate) struct Group {
     pub(crate) title: &'static str,
     /// Each page, with a few words about its use.
@@ -33,18 +35,18 @@ macro_rules! docs {
     };
 }
 
-/// All pages in the folder `docs`, except its table of pages and the pages for developers in `design`. Add new pages here and to
-/// that table.
+/// All pages in `docs`, except the table of contents. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "air-gap" "automation" "commands" "customize" "drains" "findings" "getting-started" "how-it-works" "json" "maintain" "managed"
-    "measurements" "monitoring" "production" "requirements" "roll-back" "runtime" "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
+    "air-gap" "automation" "commands" "customize" "drains" "findings" "getting-started" "how-it-works" "json"
+    "maintain" "managed" "measurements" "monitoring" "production" "requirements" "roll-back" "runtime"
+    "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.
 static LANGUAGE: Page =
     Page { name: "language", path: "dsl/reference.md", text: include_str!("language.md") };
 
-/// Other names of pages, each with the name of its page.
+/// Other names of pages and sections, each with its target: `PAGE` or `PAGE#ANCHOR`.
 static OTHER_NAMES: LazyLock<BTreeMap<String, String>> =
     LazyLock::new(|| toml::from_str(include_str!("other_names.toml")).expect("a test reads it"));
 
@@ -56,8 +58,8 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Page> {
     std::iter::once(&LANGUAGE).chain(PAGES)
 }
 
-/// Returns the pages as the table sorts them. It has a main heading for each book, and rows such as
-/// `| [Access](access.md) | set up ssh |`.
+/// Returns the pages as the table sorts them. It has a main heading for each group, and rows such as
+/// `| [Roll back](roll-back.md) | undo an upgrade |`.
 pub(crate) fn groups() -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     for line in TABLE.1.lines() {
@@ -75,20 +77,26 @@ pub(crate) fn groups() -> Vec<Group> {
     groups
 }
 
-/// Finds a page by its name, the last word of its name, or its path: `guides/roll-back`, `roll-back`, `roll-back.md` or
-/// `docs/guides/roll-back.md`.
+/// Finds a page by its name or its path: `roll-back`, `roll-back.md` or `docs/roll-back.md`.
 pub(crate) fn find(topic: &str) -> Option<&'static Page> {
     all().find(|page| is_named(page.name, topic) || page.path == topic)
 }
 
-/// Returns the other names of pages, each with its page.
-pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, &'static Page)> {
-    OTHER_NAMES.iter().filter_map(|(other, name)| Some((other.as_str(), find(name)?)))
+/// Returns the other names, each with its page or section.
+pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, Page)> {
+    OTHER_NAMES.iter().filter_map(|(other, target)| Some((other.as_str(), look_up(target)?)))
 }
 
-/// Finds a page by one of its other names, in the same forms as [`find`].
-pub(crate) fn find_by_other_name(topic: &str) -> Option<&'static Page> {
-    other_names().find(|(other, _)| is_named(other, topic)).map(|(_, page)| page)
+/// Finds a page or a section by one of its other names, in the same forms as [`find`]. The `guides/` of a name is optional.
+pub(crate) fn find_by_other_name(topic: &str) -> Option<Page> {
+    OTHER_NAMES.iter().find(|(other, _)| is_named(other, topic)).and_then(|(_, target)| look_up(target))
+}
+
+fn look_up(target: &str) -> Option<Page> {
+    match target.split_once('#') {
+        Some((name, anchor)) => find(name)?.section(anchor),
+        None => find(target).copied(),
+    }
 }
 
 fn is_named(name: &str, topic: &str) -> bool {
@@ -97,35 +105,60 @@ fn is_named(name: &str, topic: &str) -> bool {
     name == topic || name.rsplit('/').next() == Some(topic)
 }
 
-/// Returns the section of the concepts that defines a word. Such a word is bold there.
+/// Returns the smallest section of "How an upgrade works" that defines a word. Such a word is bold there.
 pub(crate) fn definition(word: &str) -> Option<Page> {
-    let forms = [word, word.strip_suffix('s').unwrap_or(word)].map(|form| format!("**{form}**"));
-    find("concepts")?.sections().find(|section| forms.iter().any(|form| section.text.contains(form)))
+    let word = word.to_lowercase();
+    let forms = [word.as_str(), word.strip_suffix('s').unwrap_or(&word)].map(|form| format!("**{form}**"));
+    let mut sections = find("how-it-works")?.sections();
+    sections.retain(|section| forms.iter().any(|form| section.text.to_lowercase().contains(form.as_str())));
+    sections.into_iter().min_by_key(|section| section.text.len())
 }
 
 /// Returns the section of the reference about a command, such as `fleet apply`.
 pub(crate) fn command(name: &str) -> Option<Page> {
-    let heading = format!("### kup {}\n", name.strip_prefix("kup ").unwrap_or(name));
-    find("commands")?.sections().find(|section| section.text.starts_with(&heading))
+    let title = format!("kup {}", name.strip_prefix("kup ").unwrap_or(name));
+    find("commands")?.sections().into_iter().find(|section| section.title() == title)
+}
+
+/// Returns the anchor of a heading. It is the same as on GitHub, because the pages link to such anchors.
+pub(super) fn anchor(heading: &str) -> String {
+    let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+    kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
 impl Page {
-    /// Returns the text from each heading to the next one, except for the title.
-    fn sections(&self) -> impl Iterator<Item = Page> {
-        self.text.match_indices("\n##").map(|(start, _)| {
-            let rest = &self.text[start + 1..];
-            Page { text: &rest[..rest.find("\n##").unwrap_or(rest.len())], ..*self }
-        })
+    /// Returns each section below the title, with its subsections. A subsection also follows its parent on its own.
+    fn sections(&self) -> Vec<Page> {
+        // A line of a code block can also start with `##`.
+        let mut headings = Vec::new();
+        for (event, range) in Parser::new(self.text).into_offset_iter() {
+            if let Event::Start(Tag::Heading { level, .. }) = event
+                && level != HeadingLevel::H1
+            {
+                headings.push((level, range.start));
+            }
+        }
+
+        let mut sections = Vec::new();
+        for (i, &(level, start)) in headings.iter().enumerate() {
+            let next = headings[i + 1..].iter().find(|(other, _)| *other <= level);
+            let end = next.map_or(self.text.len(), |(_, start)| *start);
+            sections.push(Page { text: &self.text[start..end], ..*self });
+        }
+        sections
     }
 
-    /// Returns the name that users give to `kup doc`: the last word of the name.
-    pub(crate) fn topic(&self) -> &'static str {
-        self.name.rsplit('/').next().unwrap_or(self.name)
+    fn section(&self, wanted: &str) -> Option<Page> {
+        self.sections().into_iter().find(|section| anchor(section.title()) == wanted)
+    }
+
+    pub(crate) fn is_section(&self) -> bool {
+        self.text.starts_with("##")
     }
 
     /// Returns the first heading.
     pub(crate) fn title(&self) -> &'static str {
-        self.text.lines().find_map(|line| line.strip_prefix("# ")).unwrap_or(self.name)
+        self.text.lines().next().unwrap_or_default().trim_start_matches(['#', ' '])
     }
 }
 
@@ -153,7 +186,7 @@ mod tests {
     #[test]
     fn the_list_and_the_table_have_every_page_of_the_folder() {
         let mut expected = files("docs");
-        expected.retain(|path| path != TABLE.0 && !path.starts_with("docs/design/"));
+        expected.retain(|path| path != TABLE.0);
         expected.insert(LANGUAGE.path.to_string());
         let listed: BTreeSet<String> = all().map(|page| page.path.to_string()).collect();
         assert_eq!(listed, expected, "the list in src/doc/pages.rs");
@@ -163,28 +196,30 @@ mod tests {
         assert_eq!(sorted, expected, "the table in {}", TABLE.0);
     }
 
+    /// The limit is on the total, because a limit for each page only moves text to other pages.
     #[test]
-    fn the_first_of_the_two_books_is_short() {
-        let books = groups();
-        let titles: Vec<&str> = books.iter().map(|book| book.title).collect();
-        assert_eq!(titles, ["For operators", "For authors and automation"]);
-        assert!(books[0].pages.len() <= 9, "move a rarer subject to the second book");
+    fn the_manual_stays_short() {
+        const MAX_WORDS: usize = 24_000;
+        const REFERENCES: [&str; 4] = ["commands", "findings", "json", "settings"];
+
+        let written = PAGES.iter().filter(|page| !REFERENCES.contains(&page.name));
+        let words: usize = written.map(|page| page.text.split_whitespace().count()).sum();
+        assert!(words <= MAX_WORDS, "the manual has {words} words: delete text that no reader acts on");
     }
 
     #[test]
-    fn every_page_has_a_title_and_a_topic_of_its_own() {
-        let topics: BTreeSet<&str> = all().map(Page::topic).collect();
-        assert_eq!(topics.len(), all().count(), "{topics:?}");
+    fn every_page_starts_with_its_title() {
         for page in all() {
-            assert!(page.text.starts_with("# "), "{} does not begin with its title", page.path);
+            assert!(page.text.starts_with("# "), "{} does not start with its title", page.path);
         }
     }
 
     #[test]
-    fn every_other_name_is_free_and_leads_to_a_page() {
-        for (other, name) in OTHER_NAMES.iter() {
-            assert!(all().all(|page| page.name != *other), "`{other}` is still a page");
-            assert_eq!(find_by_other_name(other).map(|page| page.name), Some(name.as_str()), "{other}");
+    fn every_other_name_is_free_and_its_target_exists() {
+        for (other, target) in OTHER_NAMES.iter() {
+            assert!(find(other).is_none(), "`{other}` is still a page");
+            let expected = look_up(target).unwrap_or_else(|| panic!("`{other}`: there is no `{target}`"));
+            assert_eq!(find_by_other_name(other).map(|page| page.text), Some(expected.text), "{other}");
         }
         for topic in ["guides/old-name", "old-name", "old name", "old-name.md", "docs/guides/old-name.md"] {
             assert!(is_named("guides/old-name", topic), "{topic}");
@@ -192,9 +227,21 @@ mod tests {
     }
 
     #[test]
+    fn a_section_includes_its_subsections_and_its_code() {
+        let text = "# T\n\n## A `b`\n\n```kup\n## comment\n```\n\n### C\n\nc\n\n## D\n\nd\n";
+        let page = Page { name: "x", path: "docs/x.md", text };
+        let section = |anchor: &str| page.section(anchor).map(|section| section.text);
+
+        assert_eq!(section("a-b"), Some("## A `b`\n\n```kup\n## comment\n```\n\n### C\n\nc\n\n"));
+        assert_eq!(section("c"), Some("### C\n\nc\n\n"));
+        assert_eq!(section("d"), Some("## D\n\nd\n"));
+        assert_eq!(section("comment"), None);
+    }
+
+    #[test]
     fn a_page_has_several_names() {
-        for topic in ["access", "access.md", "docs/access.md"] {
-            assert_eq!(find(topic).unwrap().path, "docs/access.md", "{topic}");
+        for topic in ["drains", "drains.md", "docs/drains.md"] {
+            assert_eq!(find(topic).unwrap().path, "docs/drains.md", "{topic}");
         }
         assert_eq!(find("dsl/reference.md").unwrap().name, "language");
         assert!(find("reference").is_none() && find("").is_none());

@@ -10,8 +10,8 @@ use super::pages::{self, Page};
 /// A match in a heading counts as much as so many in the text, because the whole section is about it.
 const HEADING_WEIGHT: usize = 5;
 
-/// A match on a page for operators counts as much as so many on other pages.
-const OPERATOR_WEIGHT: usize = 3;
+/// A match on a page of the first group counts as much as so many on other pages.
+const FIRST_GROUP_WEIGHT: usize = 3;
 
 /// The length of an excerpt in words, and how many of them come before the match.
 const EXCERPT_WORDS: usize = 18;
@@ -45,11 +45,11 @@ pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p Page>, query: &str) -> 
 
     let mut hits: Vec<Hit<'p>> = pages.filter_map(|page| hit(page, &terms)).collect();
 
-    // Most readers are operators, whose pages are the first group.
+    // Most readers want to upgrade a cluster, which is the subject of the first group.
     let groups = pages::groups();
     for hit in &mut hits {
         if groups[0].pages.iter().any(|(page, _)| page.name == hit.page.name) {
-            hit.score *= OPERATOR_WEIGHT;
+            hit.score *= FIRST_GROUP_WEIGHT;
         }
     }
     hits.sort_by_key(|hit| Reverse(hit.score));

@@ -7,6 +7,7 @@ use dsl::explanation::explanations;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 
 use super::links::target;
+use super::pages::anchor;
 use super::paint::painted;
 use super::{Module, Param, Playbook, Reference, Verb, code_block, pages};
 use crate::html::{ENTITIES, escaped};
@@ -17,10 +18,10 @@ const START: &str = include_str!("start.md");
 
 /// The pages that list everything of a kind: the file, the title, and what they are for.
 const LISTS: [(&str, &str, &str); 4] = [
-    ("playbooks.html", "Playbooks", "the playbooks that kup ships, ready to run or to copy"),
-    ("verbs.html", "Verbs", "the steps of a playbook, with their parameters"),
-    ("words.html", "Words of the language", "keywords, types, functions and facts"),
-    ("codes.html", "Errors", "the mistakes that kup finds in a playbook, with examples"),
+    ("playbooks.html", "Playbooks", "built-in playbooks, ready to run or copy"),
+    ("verbs.html", "Verbs", "the actions that playbooks can use, with their parameters"),
+    ("words.html", "Language index", "keywords, types, functions and facts"),
+    ("codes.html", "Error codes", "playbook errors and warnings, with examples"),
 ];
 
 /// The most sections that the menu of a page lists.
@@ -48,13 +49,19 @@ pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
     all.extend(reference.modules.iter().map(|one| page(file_of(one.name), one.name, module(one))));
     let contents = contents();
     all.push(page(file_of("index"), "Documentation", start(&all, &contents)));
-    let moved = pages::other_names().map(|(other, page)| (file_of(other), redirect(page)));
+    let moved = pages::other_names().map(|(other, page)| (file_of(other), redirect(&page)));
     all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).chain(moved).collect()
 }
 
 /// Returns a page that sends the browser to another one.
 fn redirect(to: &pages::Page) -> String {
-    format!(include_str!("redirect.html"), file = file_of(to.name), title = escaped(to.title()))
+    format!(include_str!("redirect.html"), file = address(to), title = escaped(to.title()))
+}
+
+/// Returns the link to a page or a section.
+fn address(page: &pages::Page) -> String {
+    let file = file_of(page.name);
+    if page.is_section() { format!("{file}#{}", anchor(page.title())) } else { file }
 }
 
 /// The groups of pages, each with its title. A page has its file, its title, and a few words about its use.
@@ -65,7 +72,7 @@ fn contents() -> Contents {
     let entry = |(page, about): (&pages::Page, _)| (file_of(page.name), page.title(), about);
     let of_group = |group: pages::Group| (group.title, group.pages.into_iter().map(entry).collect());
     let lists = LISTS.map(|(file, title, about)| (file.to_string(), title, about));
-    pages::groups().into_iter().map(of_group).chain([("Reference", lists.into())]).collect()
+    pages::groups().into_iter().map(of_group).chain([("Playbook reference", lists.into())]).collect()
 }
 
 /// Returns the file name of a page or a module: `std-node.html`.
@@ -81,12 +88,6 @@ pub(super) fn playbook_file(name: &str) -> String {
 /// Returns the link to a verb.
 fn link_to(verb: &Verb) -> String {
     format!("{}#{}", file_of(&verb.module), anchor(&verb.name))
-}
-
-/// Returns the anchor of a heading. It is the same as on GitHub, because the pages link to such anchors.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
 /// Renders a heading with its anchor. The content is HTML.
@@ -182,7 +183,7 @@ fn start(all: &[HtmlPage], contents: &Contents) -> String {
     }
     out += "</div>\n<ul id=found class=list hidden>\n";
     for (other, page) in pages::other_names() {
-        let file = file_of(page.name);
+        let file = address(&page);
         let words = other.trim_start_matches("guides/").replace('-', " ");
         out +=
             &format!("<li data-text=\"\"><a href=\"{file}\">{} ({words})</a></li>\n", escaped(page.title()));
@@ -230,7 +231,7 @@ fn module(module: &Module) -> String {
     }
     out.extend(module.verbs.iter().map(verb));
     // Without an anchor, the search leaves the source out.
-    out + "<h2>The text</h2>\n" + &code(module.text.trim_end())
+    out + "<h2>Source</h2>\n" + &code(module.text.trim_end())
 }
 
 /// Renders a block of kup code.
@@ -249,12 +250,12 @@ fn params(params: &[Param], with_doc: bool) -> String {
     if params.is_empty() {
         return String::new();
     }
-    let purpose = if with_doc { "<th>what it is for" } else { "" };
+    let purpose = if with_doc { "<th>description" } else { "" };
     let mut out = format!("<div class=wide><table><tr><th>parameter<th>type<th>default{purpose}</tr>\n");
     let cell = |code: &str| format!("<td><code>{}</code>", escaped(code));
     for param in params {
         let name = if param.named { format!("{}=", param.name) } else { param.name.clone() };
-        let default = param.default.as_deref().map_or("<td>must be given".to_string(), cell);
+        let default = param.default.as_deref().map_or("<td>required".to_string(), cell);
         let doc = if with_doc { format!("<td>{}", inline(&param.doc)) } else { String::new() };
         out += &format!("<tr>{}{}{default}{doc}</tr>\n", cell(&name), cell(&param.ty));
     }
@@ -264,7 +265,7 @@ fn params(params: &[Param], with_doc: bool) -> String {
 fn playbook(playbook: &Playbook) -> String {
     let lead = format!("<p class=lead>{}</p>\n", escaped(&playbook.title));
     let out = heading(1, &playbook.name, &playbook.name) + &lead + &markdown(&about(&playbook.doc), "");
-    out + &params(&playbook.params, true) + "<h2>The text</h2>\n" + &code(playbook.text.trim_end())
+    out + &params(&playbook.params, true) + "<h2>Source</h2>\n" + &code(playbook.text.trim_end())
 }
 
 /// Converts the comment at the start of a playbook to Markdown. Indented lines become code blocks, because
@@ -440,9 +441,9 @@ mod tests {
 
     #[test]
     fn links_lead_to_pages_of_the_site_and_others_are_only_text() {
-        let text = "[hosts](hosts.md#roles) and [tests](../tests/main.rs)";
-        let html = "<p><a href=\"hosts.html#roles\">hosts</a> and tests</p>\n";
-        assert_eq!(markdown(text, "docs/access.md"), html);
+        let text = "[hosts](requirements.md#roles) and [tests](../tests/main.rs)";
+        let html = "<p><a href=\"requirements.html#roles\">hosts</a> and tests</p>\n";
+        assert_eq!(markdown(text, "docs/drains.md"), html);
     }
 
     #[test]
@@ -457,9 +458,12 @@ mod tests {
         assert_eq!(found, expected);
         let files = files(&Reference::shipped());
         let (_, start) = files.iter().find(|(name, _)| name == "index.html").unwrap();
-        for place in
-            ["std-node.html#drain", "codes.html#k0203", "playbook-std-os-patch.html#", "access.html#sudo"]
-        {
+        for place in [
+            "std-node.html#drain",
+            "codes.html#k0203",
+            "playbook-std-os-patch.html#",
+            "requirements.html#ssh-and-sudo",
+        ] {
             assert!(start.contains(&format!("<a href=\"{place}")), "the search cannot find {place}");
         }
     }

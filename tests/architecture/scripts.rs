@@ -31,7 +31,7 @@ fn only_the_listed_files_start_a_shell_without_a_script_file() {
     }
 
     let listed = BTreeSet::from(OTHER_SHELLS.map(|(file, _)| file.to_string()));
-    assert_eq!(found, listed, "see \"Add a script for nodes\" in CONTRIBUTING.md");
+    assert_eq!(found, listed, "put the script in a file, as stdlib/src/scripts.rs describes");
 }
 
 #[test]

@@ -13,7 +13,10 @@ fn selected(paths: &str) -> String {
 
 #[test]
 fn a_page_selects_no_unit_tests() {
-    assert_eq!(selected("docs/getting-started.md"), "(binary_id(kup::kup) & test(/^(architecture::|docs::)/))\n");
+    assert_eq!(
+        selected("docs/getting-started.md"),
+        "(binary_id(kup::kup) & test(/^(architecture::|docs::)/))\n"
+    );
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn doc_writes_html_pages_with_a_search_into_a_folder() {
     assert!(page("codes.html").contains("id=\"k0203\""));
     assert!(page("playbook-std-kubeadm-minor.html").contains("workers out of service at once"));
     let start = page("index.html");
-    for name in ["access.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
+    for name in ["requirements.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
         assert!(start.contains(&format!("<a href=\"{name}\">")), "{name} is not on the start page");
         assert!(page(name).contains("<form action=\"index.html\">"), "{name} has no search");
     }
@@ -64,7 +64,7 @@ fn doc_prints_the_files_for_prometheus_and_grafana() {
 fn the_list_has_the_playbooks_that_fit_the_cluster_and_experimental_ones_last() {
     let playbooks = |kup: Kup| -> Vec<String> {
         let list = kup.run("doc playbooks").exits(0).stdout;
-        let lines = list.lines().take_while(|line| !line.starts_with("Extensions;"));
+        let lines = list.lines().take_while(|line| !line.starts_with("Extensions ("));
         lines.filter(|line| line.starts_with("std/")).map(str::to_string).collect()
     };
     let has = |rows: &[String], name: &str| rows.iter().any(|row| row.starts_with(name));

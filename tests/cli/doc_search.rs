@@ -8,7 +8,7 @@ use crate::support::terminal::Terminal;
 #[test]
 fn a_search_leads_to_pages_that_have_the_word() {
     let kup = Kup::new();
-    for word in ["pdb", "PodDisruptionBudget", "cni", "calico", "sudo", "F41"] {
+    for word in ["pdb", "PodDisruptionBudget", "calico", "sudo", "F41"] {
         let hits = kup.run(&format!("doc {word}")).exits(0).stdout;
         let best =
             hits.lines().find_map(|row| row.strip_prefix("  kup doc ")?.split(' ').next()).expect(&hits);
@@ -16,8 +16,19 @@ fn a_search_leads_to_pages_that_have_the_word() {
         let page = kup.run(&format!("doc {best} --source")).exits(0).stdout;
         assert!(page.to_lowercase().contains(&word.to_lowercase()), "{hits}");
     }
-    kup.run("doc pdb").exits(0).prints(":\n  kup doc applications ");
+    kup.run("doc pdb").exits(0).prints(":\n  kup doc drains ");
     kup.run("doc disk-space").exits(0).prints("kup doc findings");
+}
+
+#[test]
+fn the_terms_that_administrators_search_for_are_found() {
+    let kup = Kup::new();
+    let states = ["NotReady", "Pending", "Terminating", "CrashLoopBackOff", "ImagePullBackOff"];
+    let subjects = ["PVC", "downtime", "directory", "prerequisites", "permissions", "proxy", "certificates"];
+    for term in states.into_iter().chain(subjects) {
+        let shown = kup.run(&format!("doc {term}")).exits(0).stdout;
+        assert!(shown.to_lowercase().contains(&term.to_lowercase()), "{term}: {shown}");
+    }
 }
 
 #[test]
@@ -26,7 +37,7 @@ fn the_name_of_a_playbook_or_an_extension_leads_to_it_and_to_the_pages() {
     for word in ["cilium", "containerd", "ceph"] {
         let ran = kup.run(&format!("doc {word}")).exits(0);
         ran.prints(&format!("`kup doc std/{word}`"))
-            .prints(&format!("`{word}` is on "))
+            .prints(&format!("`{word}` appears on "))
             .prints("\n  kup doc ");
     }
 }
@@ -36,11 +47,11 @@ fn an_entry_is_followed_by_the_other_places_of_its_name() {
     let kup = Kup::new();
     let entry = kup.run("doc verb downgrade").exits(0).stdout;
     let all = kup.run("doc downgrade").exits(0).prints("\n  kup doc roll-back ").stdout;
-    assert!(all.starts_with(&entry) && !entry.contains(" is on "), "{all}");
+    assert!(all.starts_with(&entry) && !entry.contains(" appears on "), "{all}");
 
     // The page itself is not one of the other places.
     let said = kup.run("doc rollback").exits(0).stderr;
-    let others = said.lines().find_map(|line| line.strip_prefix("`rollback` is also on these pages: "));
+    let others = said.lines().find_map(|line| line.strip_prefix("`rollback` also appears in: "));
     assert!(
         others.is_some_and(|pages| pages.contains("troubleshooting") && !pages.contains("roll-back")),
         "{said}"
@@ -89,11 +100,11 @@ fn a_playbook_that_is_copied_from_a_narrow_terminal_still_works() {
 #[test]
 fn only_a_long_text_at_a_terminal_goes_to_the_pager() {
     let kup = Kup::new().env("PAGER", "cat >> paged.txt");
-    let line = "kup doc access.md; kup doc verb uncordon; kup doc json --plain; kup doc json > piped.txt";
+    let line = "kup doc drains.md; kup doc verb uncordon; kup doc json --plain; kup doc json > piped.txt";
     let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
     terminal.shows("exit 0");
 
-    let direct = "PAGER= kup doc access.md";
+    let direct = "PAGER= kup doc drains.md";
     let paged = fs::read_to_string(kup.path("paged.txt")).unwrap();
     let Some(without) = Terminal::open(&kup, (80, 24), direct) else { return };
     without.shows("exit 0");

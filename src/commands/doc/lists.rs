@@ -25,18 +25,18 @@ const NAME_WIDTH: usize = 24;
 const MAX_EXCERPTS: usize = 5;
 const EXCERPT_INDENT: &str = "    ";
 
-/// Lists the pages on one screen. Only those of the first group, which is for operators, have a description.
+/// Lists the pages on one screen. Only those of the first group have a description.
 pub(super) fn index(answer: &mut Answer) {
     let groups = pages::groups();
     describe(answer, &groups[0]);
     for group in &groups[1..] {
-        let topics: Vec<&str> = group.pages.iter().map(|(page, _)| page.topic()).collect();
+        let topics: Vec<&str> = group.pages.iter().map(|(page, _)| page.name).collect();
         answer.prose(&format!("\n{}:", group.title));
         answer.text(&answer.layout().wrap("  ", &topics.join(", ")));
     }
 
     answer.prose("\n`kup doc NAME` prints a page, and `kup doc WORD` searches all pages.");
-    answer.prose("Long lists: `kup doc pages`, `kup doc playbooks` and `kup doc verbs`.");
+    answer.prose("For full lists, run `kup doc pages`, `kup doc playbooks` or `kup doc verbs`.");
 }
 
 /// Lists the verbs, the playbooks and the words of the language for programs.
@@ -56,14 +56,14 @@ pub(super) fn all_pages(answer: &mut Answer) {
         describe(answer, &group);
         answer.text("");
     }
-    answer.prose("`kup doc NAME` prints a page. `kup doc --site DIR` writes all as HTML.");
+    answer.prose("`kup doc NAME` prints a page. `kup doc --site DIR` exports all pages as HTML.");
 }
 
 fn describe(answer: &mut Answer, group: &Group) {
-    let width = group.pages.iter().map(|(page, _)| page.topic().len()).max().unwrap_or(0);
+    let width = group.pages.iter().map(|(page, _)| page.name.len()).max().unwrap_or(0);
     answer.prose(&format!("{}:", group.title));
     for (page, about) in &group.pages {
-        let name = format!("  {BOLD}{}{RESET}  ", padded(page.topic(), width));
+        let name = format!("  {BOLD}{}{RESET}  ", padded(page.name, width));
         answer.text(&answer.layout().wrap(&name, about));
     }
 }
@@ -75,7 +75,7 @@ pub(super) fn playbooks(answer: &mut Answer, cli: &Cli, reference: &Reference) {
     let (fitting, others): (Vec<&Playbook>, Vec<&Playbook>) =
         reference.playbooks.iter().partition(|playbook| kind.is_none_or(|kind| kind.fits(playbook.text)));
 
-    answer.prose("Playbooks; `kup run std/NAME` runs one, and `kup doc std/NAME` prints it:\n");
+    answer.prose("Playbooks (run with `kup run std/NAME`, view with `kup doc std/NAME`):\n");
     for playbook in fitting {
         let about = playbook.doc.lines().next().unwrap_or_default().trim();
         let status = shipped::status(playbook.text).and_then(|status| status.split('.').next());
@@ -84,10 +84,14 @@ pub(super) fn playbooks(answer: &mut Answer, cli: &Cli, reference: &Reference) {
     }
     if let Some(kind) = kind {
         let names: Vec<&str> = others.iter().map(|playbook| playbook.name.as_str()).collect();
-        answer.prose(&format!("\n{DIM}Not for this cluster ({}): {}{RESET}", kind.name(), names.join(", ")));
+        answer.prose(&format!(
+            "\n{DIM}Not applicable to this cluster ({}): {}{RESET}",
+            kind.name(),
+            names.join(", ")
+        ));
     }
 
-    answer.prose("\nExtensions; `--with std/NAME` adds one to a playbook:\n");
+    answer.prose("\nExtensions (add one to a playbook with `--with std/NAME`):\n");
     for extension in shipped::extensions() {
         let about = extension.text.lines().next().unwrap_or_default().trim_start_matches("# ");
         answer.text(&row(layout, &format!("std/{}", extension.name), about));
@@ -123,16 +127,16 @@ fn row(layout: Layout, name: &str, about: &str) -> String {
 pub(super) fn hits(answer: &mut Answer, query: &str, hits: &[Hit<'_>]) {
     let layout = answer.layout();
     let (best, others) = hits.split_at(hits.len().min(MAX_EXCERPTS));
-    answer.prose(&format!("`{query}` is on {}:", count(hits.len(), "page")));
+    answer.prose(&format!("`{query}` appears on {}:", count(hits.len(), "page")));
 
     for Hit { page, heading, excerpt, .. } in best {
-        answer.text(&layout.wrap(&format!("  {CYAN}kup doc {}{RESET}  ", page.topic()), heading));
+        answer.text(&layout.wrap(&format!("  {CYAN}kup doc {}{RESET}  ", page.name), heading));
         for row in prose_rows(excerpt, layout.width().saturating_sub(EXCERPT_INDENT.len())) {
             answer.text(&format!("{EXCERPT_INDENT}{row}"));
         }
     }
     if !others.is_empty() {
-        let topics: Vec<&str> = others.iter().map(|hit| hit.page.topic()).collect();
+        let topics: Vec<&str> = others.iter().map(|hit| hit.page.name).collect();
         answer.text(&layout.wrap("  also: ", &topics.join(", ")));
     }
 }

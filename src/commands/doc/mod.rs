@@ -23,7 +23,7 @@ use crate::layout::{Layout, prose_rows};
 use crate::style::{BOLD, DIM, GREEN, RESET};
 use crate::terminal::Console;
 
-/// The files for the monitoring of the user, which `guides/monitoring` names.
+/// The files for the monitoring of the user, which `docs/monitoring.md` names.
 const MONITORING: [(&str, &str); 2] = [
     ("alerts.yml", include_str!("../../../packaging/monitoring/alerts.yml")),
     ("grafana-dashboard.json", include_str!("../../../packaging/monitoring/grafana-dashboard.json")),
@@ -62,16 +62,16 @@ fn look_up(answer: &mut Answer, reference: &Reference, topic: &str, source: bool
         return Ok(());
     }
 
-    let page = pages::find_by_other_name(topic).or_else(|| pages::find(topic));
-    if let Some(page) = page
+    let page = pages::find(topic).copied().or_else(|| pages::find_by_other_name(topic));
+    if let Some(page) = &page
         && !answer.is_json()
     {
-        add_page(answer, page, topic, source);
+        add_page(answer, page, source);
         if !source {
             note_other_places(answer, reference, page, topic);
         }
         if reference.verbs().any(|verb| verb.name == topic || verb.name.starts_with(&format!("{topic} "))) {
-            answer.note(format!("note: playbooks also have a verb with this name: `kup doc verb {topic}`"));
+            answer.note(format!("note: for the verb with the same name, run `kup doc verb {topic}`"));
         }
         return Ok(());
     }
@@ -80,7 +80,7 @@ fn look_up(answer: &mut Answer, reference: &Reference, topic: &str, source: bool
         return Ok(());
     }
     let mut has_entry = add_verbs(answer, reference, topic, source);
-    if !has_entry && let Some(page) = page {
+    if !has_entry && let Some(page) = &page {
         answer.object(&PageLine::from(page), |_| page_text(page, source));
         return Ok(());
     }
@@ -99,17 +99,17 @@ fn shipped_file(name: &str) -> Option<&'static str> {
     stdlib::scripts::ALL.iter().find(|script| script.name() == name).map(|script| script.text())
 }
 
-/// Adds a page, or only its section that defines the topic.
-fn add_page(answer: &mut Answer, page: &Page, topic: &str, source: bool) {
-    match pages::definition(topic).filter(|section| section.name == page.name && !source) {
-        Some(section) => add_section(answer, &section, source),
-        None => answer.text(&page_text(page, source)),
+fn add_page(answer: &mut Answer, page: &Page, source: bool) {
+    if page.is_section() {
+        add_section(answer, page, source);
+    } else {
+        answer.text(&page_text(page, source));
     }
 }
 
 fn add_section(answer: &mut Answer, section: &Page, source: bool) {
     answer.object(&PageLine::from(section), |_| page_text(section, source));
-    answer.note(format!("the whole page: kup doc {}", section.topic()));
+    answer.note(format!("full page: kup doc {}", section.name));
 }
 
 fn page_text(page: &Page, source: bool) -> String {
@@ -155,9 +155,9 @@ fn same_name(playbook: &Playbook) -> String {
     let name = &playbook.name;
     let about = playbook.doc.lines().next().unwrap_or_default().trim();
     format!(
-        "`{name}` is the name of a playbook and of a module.\n\n\
+        "`{name}` is both a playbook and a module.\n\n\
          The playbook: {about}\n  to run it:   kup run {name}\n  to read it:  kup doc {name}.kup\n\n\
-         The module has the verbs below; `use {name}` brings them into a playbook of your own.\n"
+         The module provides the verbs below. Import them with `use {name}`.\n"
     )
 }
 
@@ -165,8 +165,8 @@ fn same_name(playbook: &Playbook) -> String {
 fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
     let checked = compile::read(Path::new(file), &[], &[])?;
     if checked.program.is_none() {
-        let hint = format!("`kup check {}` shows its mistakes", shell_word(file));
-        return Err(Error::usage(format!("`{file}` is not a playbook that can run")).hint(hint));
+        let hint = format!("run `kup check {}` to see the errors", shell_word(file));
+        return Err(Error::usage(format!("`{file}` is not a valid playbook")).hint(hint));
     }
     let playbook = Playbook::of(file.to_string(), &checked);
     answer.object(&playbook, |layout| with_wrapped_comments(&printable(&playbook.with_settings()), layout));
@@ -272,12 +272,8 @@ fn note_other_places(answer: &mut Answer, reference: &Reference, page: &Page, to
 
     let hits = search(pages::all().filter(|other| other.name != page.name), topic);
     if !hits.is_empty() {
-        let topics: Vec<&str> = hits.iter().map(|hit| hit.page.topic()).collect();
-        answer.note(layout.line(&format!(
-            "`{}` is also on these pages: {}",
-            one_line(topic),
-            topics.join(", ")
-        )));
+        let topics: Vec<&str> = hits.iter().map(|hit| hit.page.name).collect();
+        answer.note(layout.line(&format!("`{}` also appears in: {}", one_line(topic), topics.join(", "))));
     }
 }
 
@@ -291,7 +287,7 @@ fn namesake(reference: &Reference, word: &str) -> Option<String> {
     let name = word.to_lowercase();
     let path = format!("std/{name}");
     if shipped::extensions().any(|extension| extension.name == name) {
-        return Some(format!("`kup doc {path}` prints the extension with this name"));
+        return Some(format!("`kup doc {path}` shows the extension with this name"));
     }
     let is_playbook = reference.playbooks.iter().any(|playbook| playbook.name == path);
     is_playbook.then(|| format!("`kup doc {path}` shows the playbook with this name"))
@@ -299,17 +295,19 @@ fn namesake(reference: &Reference, word: &str) -> Option<String> {
 
 /// Returns the error for a topic without an entry.
 fn not_found(reference: &Reference, topic: &str) -> Error {
-    let error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
+    let error = Error::usage(format!("there is no page, verb, module or playbook named `{topic}`"));
     if let Some(namesake) = namesake(reference, topic) {
         return error.hint(namesake);
     }
     if let Some(best) = search(pages::all(), topic).first() {
-        return error.hint(format!("see also `kup doc {}`", best.page.topic()));
+        return error.hint(format!("see also `kup doc {}`", best.page.name));
     }
 
     let names = reference.verbs().map(|verb| verb.name.as_str());
     let names = names.chain(reference.modules.iter().map(|module| module.name));
-    match dsl::nearest(topic, names.chain(pages::all().map(|page| page.topic()))) {
+    let names = names.chain(pages::all().map(|page| page.name));
+    let names = names.chain(pages::other_names().map(|(other, _)| other.trim_start_matches("guides/")));
+    match dsl::nearest(topic, names) {
         Some(name) => error.hint(format!("did you mean `{name}`?")),
         None => error.hint("no page mentions it; `kup doc` lists the topics"),
     }
@@ -325,6 +323,6 @@ fn write(console: Console, reference: &Reference, folder: &Path) -> Result<Exit>
     }
     let pages = count(files.len(), "page");
     let name = folder.display().to_string();
-    console.say(&format!("{}: {GREEN}{pages}{RESET}; open `index.html`", printable(&name)));
+    console.say(&format!("wrote {GREEN}{pages}{RESET} to {}; open `index.html`", printable(&name)));
     Ok(Exit::Done)
 }
