@@ -28,14 +28,14 @@ TEXTS = {
 
 def program(name):
     """Returns the path of a program on this machine."""
-    return shutil.which(name) or sys.exit(f"there is no `{name}` on this machine: install it first")
+    return shutil.which(name) or sys.exit(f"`{name}` not found: install it first")
 
 
 def libraries(path):
     """Returns the shared libraries of a program. A static program has none."""
     found = subprocess.run(["ldd", path], capture_output=True, text=True).stdout
     if "not found" in found:
-        sys.exit(f"a library of {path} is missing:\n{found}")
+        sys.exit(f"{path} needs a library that is missing:\n{found}")
     return re.findall(r"(/\S+) \(0x", found)
 
 

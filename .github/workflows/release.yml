@@ -40,7 +40,7 @@ jobs:
       - name: Compare the version with the tag
         run: test "$(target/kup --version)" = "kup ${GITHUB_REF_NAME#v}"
       # The full check runs only on Linux for x86-64.
-      - name: Test the included playbooks with this program
+      - name: Test the built-in playbooks with this binary
         run: target/kup test playbooks/tests
       - name: Name the packages after this machine
         run: |

@@ -1,5 +1,5 @@
-# Alerts for Prometheus about runs of kup. Add this file to `rule_files` in the configuration of Prometheus.
-# `kup doc metrics` describes the metrics. The alerts consider a run until one day after its last sample.
+# Prometheus alerts for kup runs. Add this file to `rule_files` in your Prometheus configuration.
+# `kup doc metrics` describes the metrics. A run can alert for up to one day after its last sample.
 groups:
   - name: kup
     rules:
@@ -9,10 +9,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Run {{ $labels.instance }} of kup waits for a person.
-          description: It asks for an approval, is paused, or has failed. `kup status {{ $labels.instance }}` shows the next command.
+          summary: kup run {{ $labels.instance }} needs attention.
+          description: The run is waiting for approval, is paused, or has failed. `kup status {{ $labels.instance }}` shows the next command.
 
-      # The last sample of a run shows whether it has ended or paused.
+      # A run's last sample shows whether it finished or paused.
       - alert: KupHasStopped
         expr: |
           (last_over_time(kup_nodes_left{kup_simulated=""}[1d]) > 0
@@ -22,7 +22,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: kup does not work on run {{ $labels.instance }} any more.
+          summary: kup run {{ $labels.instance }} stopped unexpectedly.
           description: Nodes may be out of service. Continue the run with `kup resume {{ $labels.instance }}`.
 
       - alert: KupNodeOutOfService
@@ -38,5 +38,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Many steps of run {{ $labels.instance }} fail and are retried.
+          summary: kup run {{ $labels.instance }} is retrying many failed steps.
           description: '`kup why` shows the causes.'

@@ -20,8 +20,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kup, instance: paused}
             exp_annotations:
-              summary: Run paused of kup waits for a person.
-              description: It asks for an approval, is paused, or has failed. `kup status paused` shows the next command.
+              summary: kup run paused needs attention.
+              description: The run is waiting for approval, is paused, or has failed. `kup status paused` shows the next command.
       - alertname: KupHasStopped
         eval_time: 40m
       - alertname: KupWaitsForPerson
@@ -44,7 +44,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kup, instance: lost}
             exp_annotations:
-              summary: kup does not work on run lost any more.
+              summary: kup run lost stopped unexpectedly.
               description: Nodes may be out of service. Continue the run with `kup resume lost`.
 
   # The run pauses while a node is out of service, so its metrics end.
@@ -82,5 +82,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kup, instance: r}
             exp_annotations:
-              summary: Many steps of run r fail and are retried.
+              summary: kup run r is retrying many failed steps.
               description: '`kup why` shows the causes.'
