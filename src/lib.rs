@@ -113,8 +113,8 @@ fn report_panics() {
         let text = escape::printable(&text);
         tracing::error!("{text}");
         Console::bug(&format!(
-            "this is a bug in kup {}: {text}\nhint: a run that was interrupted can be resumed with `kup resume`\n\
-             hint: please report it with the lines above, and for a run with the file from `kup runs pack`",
+            "this is a bug in kup {}: {text}\nhint: you can continue an interrupted run with `kup resume`\n\
+             hint: please report it with the lines above; for a run, attach the file from `kup runs pack`",
             env!("CARGO_PKG_VERSION"),
         ));
     }));

@@ -21,7 +21,7 @@ pub(crate) use self::run::{RunArgs, VERSION_OR_FILE};
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
 
-/// Upgrades Kubernetes clusters, and checks each step.
+/// Upgrade Kubernetes clusters, with a check at every step.
 #[derive(Debug, Parser)]
 #[command(name = "kup", version, after_help = Exit::table(), max_term_width = 100)]
 pub(crate) struct Args {
@@ -35,50 +35,50 @@ pub(crate) struct Args {
 
 /// Reads the number of an option. Such an option needs `allow_negative_numbers`, or clap reads `-4` as another option.
 fn whole_number<N: FromStr>(text: &str) -> Result<N, &'static str> {
-    text.parse().map_err(|_| "write a number of at least 0")
+    text.parse().map_err(|_| "expected a non-negative integer")
 }
 
 /// Options of every command.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalArgs {
-    /// When to color the output; auto means on a terminal, unless NO_COLOR is set.
+    /// When to use color; auto enables it on a terminal unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub(crate) color: Color,
-    /// Prints one line for each event; the default if stdout is not a terminal.
+    /// Print one line per event; the default when stdout is not a terminal.
     #[arg(long, global = true)]
     pub(crate) plain: bool,
-    /// Prints one JSON object in each line; see `kup doc json`.
+    /// Print one JSON object per line; see `kup doc json`.
     #[arg(long, global = true, conflicts_with = "plain")]
     pub(crate) json: bool,
-    /// Prints only results and errors.
+    /// Print only results and errors.
     #[arg(long, short, global = true)]
     pub(crate) quiet: bool,
-    /// Prints a row for each step of a run, and all details of its result.
+    /// Print every step of a run with its full result.
     #[arg(long, short, global = true, conflicts_with = "quiet")]
     pub(crate) verbose: bool,
-    /// The kubeconfig [default: $KUBECONFIG or ~/.kube/config].
+    /// Path to the kubeconfig [default: $KUBECONFIG or ~/.kube/config].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig [default: its current context].
+    /// Kubeconfig context to use [default: the current context].
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) context: Option<String>,
-    /// The configuration for ssh [default: your own].
+    /// Path to an SSH config file [default: your SSH config].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ssh_config: Option<PathBuf>,
-    /// Asks once for the sudo password of the nodes; see `kup doc access`.
+    /// Prompt once for the nodes' sudo password; see `kup doc access`.
     #[arg(long, global = true, conflicts_with = "sudo_password")]
     pub(crate) ask_sudo_password: bool,
-    /// Where the sudo password is: `env(NAME)`, `file(PATH)` or `command(LINE)`.
+    /// Read the sudo password from `env(NAME)`, `file(PATH)` or `command(LINE)`.
     #[arg(long, global = true, value_name = "PLACE")]
     pub(crate) sudo_password: Option<String>,
-    /// A file for silences in Alertmanager and messages to the owners of pods; see `kup doc monitoring` [default: $KUP_NOTIFY].
+    /// Config file for Alertmanager silences and notifications to pod owners; see `kup doc monitoring` [default: $KUP_NOTIFY].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) notify: Option<PathBuf>,
-    /// The folder for runs [default: $KUP_STATE_DIR, $XDG_STATE_HOME/kup or ~/.local/state/kup].
+    /// Directory in which runs are stored [default: $KUP_STATE_DIR, $XDG_STATE_HOME/kup or ~/.local/state/kup].
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) state_dir: Option<PathBuf>,
-    /// Keeps the run in Secrets of this namespace, for all machines; see `kup doc run-in-a-job`.
+    /// Store the run in Secrets in this namespace, so any machine can access it; see `kup doc run-in-a-job`.
     #[arg(long, global = true, value_name = "NAMESPACE")]
     pub(crate) journal: Option<String>,
 }
@@ -112,48 +112,48 @@ pub(crate) enum Color {
 /// A command with its options.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Upgrades the cluster, or lists the versions that it can reach.
+    /// Upgrade the cluster, or list the available versions.
     Upgrade(UpgradeArgs),
-    /// Converts an Ansible inventory to a hosts file, and prints it.
+    /// Convert an Ansible inventory to a hosts file.
     Hosts(HostsArgs),
-    /// Creates a playbook with a test; never replaces a file.
+    /// Create a playbook and its test from a template.
     New(NewArgs),
-    /// Checks playbooks for mistakes, without a cluster.
+    /// Check playbooks for errors, without a cluster.
     Check(CheckArgs),
-    /// Finds removed APIs in manifests, without a cluster; exits with 4 if there are any.
+    /// Scan manifests for removed APIs; exits with 4 if any are found.
     CheckApis {
-        /// Files or folders with YAML or JSON; `-` is stdin.
+        /// YAML or JSON files, or directories; `-` reads stdin.
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// The release that must serve the APIs, e.g. v1.37 [default: the newest one that kup knows].
+        /// Kubernetes version to check against, e.g. v1.37 [default: the latest known to kup].
         #[arg(long, visible_alias = "target", value_name = "VERSION")]
         to: Option<String>,
     },
-    /// Formats playbooks.
+    /// Format playbooks.
     Fmt {
-        /// Playbooks or folders; `-` formats stdin to stdout.
+        /// Playbooks or directories; `-` formats stdin to stdout.
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// Changes nothing; shows the differences, and exits with 2 if there are any.
+        /// Print a diff instead of writing; exits with 2 if a file is not formatted.
         #[arg(long)]
         check: bool,
     },
-    /// Runs the tests of playbooks, each on a simulated cluster; exits with 2 if one fails.
+    /// Run playbook tests on simulated clusters; exits with 2 on failure.
     Test {
-        /// Files or folders [default: the current folder].
+        /// Files or directories [default: the current directory].
         #[arg(value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+        /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
         #[arg(long, value_name = "DIR")]
         path: Vec<PathBuf>,
-        /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+        /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
         #[arg(long, value_name = "FILE")]
         with: Vec<PathBuf>,
-        /// Replaces expected plans by the actual ones.
+        /// Overwrite expected plans with the actual ones.
         #[arg(long)]
         update: bool,
     },
-    /// Shows what an upgrade or a playbook would do, and changes nothing.
+    /// Preview an upgrade or playbook without changing anything.
     Plan {
         /// The version or the playbook, the cluster and the parameters.
         #[command(flatten)]
@@ -161,238 +161,238 @@ pub(crate) enum Command {
         /// How the plan is shown.
         #[command(flatten)]
         form: PlanForm,
-        /// Refuses a playbook whose own commands would already run for the plan, such as `unless=`.
+        /// Reject a playbook that runs its own commands during planning, such as `unless=`.
         #[arg(long)]
         untrusted: bool,
     },
-    /// Rehearses an upgrade or a playbook on a copy of the cluster, with faults.
+    /// Simulate an upgrade or playbook on a copy of the cluster, with injected faults.
     Rehearse(RehearseArgs),
-    /// Prints a copy of the cluster, which `--sim` can simulate. It has no Secrets.
+    /// Export the cluster, without Secrets, for use with `--sim`.
     Capture {
-        /// Replaces all names, for example for a bug report.
+        /// Anonymize all names, e.g. for a bug report.
         #[arg(long)]
         anonymous: bool,
-        /// Copies a simulated cluster.
+        /// Export a simulated cluster.
         #[arg(long, value_name = "SHAPE")]
         sim: Option<String>,
     },
-    /// Runs a playbook.
+    /// Run a playbook.
     Run(RunCommand),
-    /// Continues a run that is paused or was interrupted.
+    /// Continue a paused or interrupted run.
     Resume(ResumeArgs),
-    /// Undoes the changes of a run, or of one node, in reverse order.
+    /// Roll back a run or a single node.
     Rollback {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// Undoes only the last lane of this node, as far as it can be undone, and pauses the run.
+        /// Roll back only this node's latest changes, as far as possible, then pause the run.
         #[arg(long, value_name = "NODE", conflicts_with = "unreachable")]
         node: Option<String>,
-        /// Undoes only the manifest or chart of this step, tests the cluster, and pauses the run.
+        /// Undo only this manifest or chart step, test the cluster, then pause the run.
         #[arg(long, value_name = "STEP", conflicts_with_all = ["node", "unreachable"])]
         step: Option<String>,
-        /// The reason, for the journal and the report.
+        /// Reason to record in the journal and report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,
-        /// Starts although kup cannot reach this node; its undos can then fail.
+        /// Start even if this node is unreachable; undoing its steps may fail.
         #[arg(long, value_name = "NODE")]
         unreachable: Vec<String>,
-        /// Does not ask before the start.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Approves what a run asks, and continues it.
+    /// Give a pending approval and continue the run.
     Approve(ApproveArgs),
-    /// Pauses a run: running steps finish, and no new ones start.
+    /// Pause a run once its running steps finish.
     Pause {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// The reason, for the journal and the report.
+        /// Reason to record in the journal and report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,
     },
-    /// Ends a run for good: running steps finish, and nothing is undone.
+    /// Abort a run once its running steps finish, without rolling back.
     Abort {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// The reason, for the journal and the report.
+        /// Reason to record in the journal and report.
         #[arg(long, value_name = "TEXT")]
         why: String,
-        /// Does not ask before.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Skips one step of a run.
+    /// Skip a step of a run.
     Skip {
-        /// The step's key, or the end of it: `workers/w1/drain`.
+        /// Step key or its suffix, e.g. `workers/w1/drain`.
         step: String,
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// The reason, for the journal and the report.
+        /// Reason to record in the journal and report.
         #[arg(long, value_name = "TEXT")]
         why: String,
     },
-    /// Retries one failed step now; a paused run continues with it.
+    /// Retry a failed step now, and continue the run if it is paused.
     Retry {
-        /// The step's key, or the end of it: `workers/w1/drain`.
+        /// Step key or its suffix, e.g. `workers/w1/drain`.
         step: String,
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// The reason, for the journal and the report.
+        /// Reason to record in the journal and report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,
     },
-    /// Continues a run of a lost machine here, after its lock has expired.
+    /// Take over a run from a lost machine once its lock expires.
     Takeover {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// Takes the lock now, for this reason; the kup that holds it must not be running any more.
+        /// Take the lock immediately, giving a reason; the kup process that holds it must no longer be running.
         #[arg(long, value_name = "WHY")]
         force: Option<String>,
-        /// Does not ask before the start.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Shows how far a run is, what it waits for, and the next command.
+    /// Show a run's progress and what to do next.
     Status {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
     },
-    /// Shows why a run or a node waits or failed, down to the root cause.
+    /// Explain why a run or node is waiting or has failed.
     Why {
         /// A run, a node, or both: `kup why`, `kup why w2`, `kup why RUN w2`.
         #[arg(value_name = "RUN NODE", num_args = 0..=2)]
         words: Vec<String>,
     },
-    /// Prints the commands of a run with their full output.
+    /// Print a run's commands and their full output.
     Logs {
         /// A run, a node, or both: `kup logs`, `kup logs w2`, `kup logs RUN w2`.
         #[arg(value_name = "RUN NODE", num_args = 0..=2)]
         words: Vec<String>,
-        /// Keeps printing until the run pauses or ends.
+        /// Stream the log until the run pauses or finishes.
         #[arg(long, short)]
         follow: bool,
     },
-    /// Writes a run as one HTML page to stdout.
+    /// Write an HTML report of a run to stdout.
     Report {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
     },
-    /// Follows a run: prints new events until no kup works on it.
+    /// Stream a run's events until it stops.
     Watch {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
-        /// Serves a live web page of the run, for this machine only.
+        /// Serve a live status page on localhost.
         #[arg(long, conflicts_with = "json")]
         web: bool,
-        /// The port of the web page [default: a free one].
+        /// Port for the status page [default: any free port].
         #[arg(long, value_name = "NUMBER", requires = "web")]
         port: Option<u16>,
     },
-    /// Prints the events of a run from its journal.
+    /// Print the events in a run's journal.
     Show {
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
     },
-    /// Lists, removes and moves runs.
+    /// List, prune, export and import runs.
     Runs {
         /// The action [default: list the runs, newest last].
         #[command(subcommand)]
         action: Option<RunsAction>,
     },
-    /// Upgrades many clusters in waves; see `kup doc fleets`.
+    /// Upgrade multiple clusters in waves; see `kup doc fleets`.
     Fleet {
         /// The action.
         #[command(subcommand)]
         action: FleetAction,
     },
-    /// Copies a package from git into lib/, and writes its hashes into kup.lock.
+    /// Vendor a package from Git into lib/ and pin it in kup.lock.
     Add {
-        /// The repository and its tag, branch or commit; `URL//FOLDER@TAG` takes only a folder.
+        /// Repository URL with a tag, branch or commit; `URL//DIR@TAG` selects a subdirectory.
         #[arg(value_name = "URL@TAG")]
         source: String,
-        /// The folder in lib/ [default: the last part of the address].
+        /// Directory name under lib/ [default: the last part of the URL].
         #[arg(long)]
         name: Option<String>,
     },
-    /// Updates packages; first shows what changes in their files and in your plans.
+    /// Update packages, after showing how their files and your plans change.
     Update(UpdateArgs),
-    /// Removes a package from lib/ and kup.lock.
+    /// Remove a package from lib/ and kup.lock.
     Remove {
-        /// The package.
+        /// Package name.
         name: String,
-        /// Does not ask before the change.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Lists the dated tables, such as bad releases, or takes newer ones.
+    /// List or update the data tables, such as known bad releases.
     Tables {
-        /// A folder or `URL@TAG` with newer tables; kup copies them into lib/tables.
+        /// Directory or `URL@TAG` with newer tables to copy into lib/tables.
         source: Option<String>,
-        /// Writes the built-in tables into a folder.
+        /// Export the built-in tables to a directory.
         #[arg(long, value_name = "DIR", conflicts_with = "source")]
         write: Option<PathBuf>,
-        /// Does not ask before it replaces lib/tables.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Prints a page of the manual, or searches it.
+    /// Read or search the manual.
     Doc {
         /// A page, e.g. `troubleshooting`; a playbook, e.g. `std/kubeadm-minor`; a module, e.g. `std/kubeadm`;
         /// a verb, e.g. `drain`; or words to search for.
         #[arg(value_name = "TOPIC")]
         words: Vec<String>,
-        /// Prints the source of the module or the page.
+        /// Print the source of the module or page.
         #[arg(long)]
         source: bool,
-        /// Writes the whole documentation as HTML pages into a folder.
+        /// Write the manual as HTML to a directory.
         #[arg(long, value_name = "DIR", conflicts_with_all = ["words", "source", "json"])]
         site: Option<PathBuf>,
     },
-    /// Prints the RBAC and sudo permissions that an upgrade or a playbook needs.
+    /// Print the RBAC and sudo permissions for an upgrade or playbook.
     #[command(mut_args(for_rbac))]
     Rbac {
         /// The version or the playbook, the cluster and the parameters.
         #[command(flatten)]
         args: RunArgs,
-        /// The user to grant the permissions to.
+        /// User to grant the permissions to.
         #[arg(long, default_value = "kup")]
         user: String,
     },
-    /// Explains a mistake with an example; without a code, lists all codes.
+    /// Explain an error code, or list all codes.
     Explain {
-        /// The code of the mistake, e.g. K0203.
+        /// Error code, e.g. K0203.
         code: Option<String>,
     },
-    /// Prints the completions of commands and options for a shell; see `kup doc install`.
+    /// Generate shell completions; see `kup doc install`.
     Completion {
-        /// The shell.
+        /// Shell to generate completions for.
         #[arg(value_enum)]
         shell: Shell,
     },
-    /// Writes the manual pages of kup into a folder.
+    /// Write man pages to a directory.
     Man {
-        /// The folder, e.g. /usr/local/share/man/man1.
+        /// Output directory, e.g. /usr/local/share/man/man1.
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Starts the language server for editors on stdin and stdout.
+    /// Start the language server on stdio.
     Lsp {
         /// Ignored; some editors pass it.
         #[arg(long, hide = true)]
         stdio: bool,
     },
-    /// Starts a server on stdin and stdout with which agents can only read and plan.
+    /// Start a read-only MCP server for AI agents on stdio.
     Mcp {
-        /// How ssh reaches the nodes for plans, e.g. `ubuntu@InternalIP`.
+        /// SSH destination for nodes, e.g. `ubuntu@InternalIP`.
         #[arg(long, value_name = "DESTINATION", conflicts_with = "no_cluster")]
         ssh: Option<String>,
-        /// The hosts file for plans; see `kup doc hosts`.
+        /// Hosts file to use for plans; see `kup doc hosts`.
         #[arg(long, value_name = "FILE")]
         hosts: Option<PathBuf>,
-        /// Plans use only the hosts file and no kubeconfig.
+        /// Plan with only the hosts file, without a kubeconfig.
         #[arg(long, requires = "hosts")]
         no_cluster: bool,
-        /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+        /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
         #[arg(long, value_name = "DIR")]
         path: Vec<PathBuf>,
     },
@@ -431,7 +431,7 @@ impl Command {
 #[derive(Debug, clap::Args)]
 #[command(mut_args(for_upgrade))]
 pub(crate) struct UpgradeArgs {
-    /// Only shows the plan, as `kup plan` does.
+    /// Only show the plan, like `kup plan`.
     #[arg(long, conflicts_with_all = ["plan", "key"])]
     pub(crate) dry_run: bool,
     /// How the plan is shown.
@@ -444,7 +444,7 @@ pub(crate) struct UpgradeArgs {
 
 /// Adapts an option of `kup run` to `kup upgrade`, which chooses the playbook by the cluster.
 fn for_upgrade(arg: Arg) -> Arg {
-    let version = "The version to reach: v1.37.4, or v1.37 for its newest good patch";
+    let version = "Target version: v1.37.4, or v1.37 for its recommended patch";
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
         "path" | "no_cluster" => arg.hide(true),
@@ -462,18 +462,18 @@ fn for_rbac(arg: Arg) -> Arg {
 /// The options of `kup hosts`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HostsArgs {
-    /// A file in INI or YAML, a folder, or the output of `ansible-inventory --list`; `-` is stdin.
+    /// INI or YAML file, directory, or `ansible-inventory --list` output; `-` reads stdin.
     pub(crate) inventory: PathBuf,
-    /// Writes the bastions and keys of the inventory to a new file for `--ssh-config`.
+    /// Write the inventory's bastion and key settings to a new file for `--ssh-config`.
     #[arg(long, value_name = "FILE")]
     pub(crate) write_ssh_config: Option<PathBuf>,
-    /// Sets a variable for all hosts, e.g. ansible_user=ops. Can be repeated.
+    /// Set a variable for all hosts, e.g. ansible_user=ops. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
-    /// Gives each host the name of the node with its address, in the cluster of the kubeconfig.
+    /// Name each host after the cluster node with the same address.
     #[arg(long)]
     pub(crate) match_nodes: bool,
-    /// Also converts the hosts that are in no group of the cluster.
+    /// Include hosts that are not in a cluster group.
     #[arg(long)]
     pub(crate) all: bool,
 }
@@ -484,19 +484,19 @@ pub(crate) struct RunCommand {
     /// The version or the playbook, the cluster and the parameters.
     #[command(flatten)]
     pub(crate) args: RunArgs,
-    /// Does not ask before the start.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Runs only the approved plan: the steps must be the same, and the forecast not worse. `kup plan` prints the value.
+    /// Run only the approved plan, and fail if the steps changed or the forecast got worse. `kup plan` prints the value.
     #[arg(long, value_name = "VALUE")]
     pub(crate) plan: Option<ApprovedPlan>,
     /// The second part of `--plan`, as kup 0.4.0 and 0.5.0 have printed it.
     #[arg(long, value_name = "VALUE", requires = "plan", hide = true)]
     pub(crate) forecast: Option<Reviewed>,
-    /// Names the run. The same command later continues it, or reports how it ended.
+    /// Idempotency key for the run. Repeating the command continues the run or reports its result.
     #[arg(long, value_name = "NAME")]
     pub(crate) key: Option<String>,
-    /// If the run pauses, waits for `kup approve`, `kup resume` and similar commands, and continues.
+    /// If the run pauses, wait for a command such as `kup approve` or `kup resume` instead of exiting.
     #[arg(long, requires = "key")]
     pub(crate) stay: bool,
 }
@@ -504,21 +504,21 @@ pub(crate) struct RunCommand {
 /// The options of `kup resume`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ResumeArgs {
-    /// The run [default: the last one].
+    /// Run ID [default: the latest run].
     pub(crate) run: Option<String>,
-    /// Leaves a worker out of the rest of the run, for example a broken one. Can be repeated.
+    /// Exclude a worker from the rest of the run. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
-    /// Changes a setting for the rest of the run, such as `drain_timeout=1h`. Can be repeated.
+    /// Change a setting for the rest of the run, e.g. `drain_timeout=1h`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
-    /// Accepts a finding of a failed check by its name, such as `disk-space@w3`. Can be repeated.
+    /// Accept a finding from a failed check, e.g. `disk-space@w3`. Can be repeated.
     #[arg(long, value_name = "FINDING")]
     pub(crate) accept: Vec<String>,
-    /// The reason, for the journal and the report. With several findings: once for all, or once for each.
+    /// Reason to record in the journal and report. Give one for all findings, or one per finding.
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Vec<String>,
-    /// Does not ask before the start.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
@@ -526,12 +526,12 @@ pub(crate) struct ResumeArgs {
 /// The options of `kup approve`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ApproveArgs {
-    /// The run [default: the last one, after a question].
+    /// Run ID [default: the latest run, after confirmation].
     pub(crate) run: Option<String>,
-    /// Gives only the approval with this code, which `kup run --approval-codes` has printed.
+    /// Give only the approval with this code, as printed by `kup run --approval-codes`.
     #[arg(long)]
     pub(crate) code: Option<String>,
-    /// The reason, for the journal and the report.
+    /// Reason to record in the journal and report.
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
     /// Not necessary: kup does not ask if the run is named.
@@ -542,22 +542,22 @@ pub(crate) struct ApproveArgs {
 /// The options of `kup new`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NewArgs {
-    /// The new file.
+    /// File to create; never overwrites an existing one.
     #[arg(default_value = "playbook.kup")]
     pub(crate) file: PathBuf,
-    /// The playbook adds your own steps to the upgrade that kup ships. This is the usual way to begin.
+    /// Add your own steps to the built-in upgrade. Recommended for most users.
     #[arg(long, group = "of_cluster")]
     pub(crate) extension: bool,
-    /// The playbook upgrades a kubeadm cluster by one minor version.
+    /// Start from a full kubeadm minor upgrade.
     #[arg(long, group = "of_cluster")]
     pub(crate) upgrade: bool,
-    /// The playbook updates the packages of the workers.
+    /// Start from an OS package update of the workers.
     #[arg(long, group = "of_cluster")]
     pub(crate) patch: bool,
-    /// Also writes a hosts file, which says how ssh reaches each node, e.g. `ops@InternalIP`.
+    /// Also write a hosts file with this SSH destination, e.g. `ops@InternalIP`.
     #[arg(long, value_name = "DESTINATION", requires = "of_cluster")]
     pub(crate) ssh: Option<String>,
-    /// The playbook restarts a service on your own hosts: how ssh reaches one, e.g. `ops@web1`. Can be repeated.
+    /// Start from a service restart on this non-Kubernetes host, e.g. `ops@web1`. Can be repeated.
     #[arg(long, value_name = "DESTINATION", conflicts_with = "of_cluster")]
     pub(crate) host: Vec<String>,
 }
@@ -565,22 +565,22 @@ pub(crate) struct NewArgs {
 /// The options of `kup check`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckArgs {
-    /// The playbooks; `-` is stdin.
+    /// Playbooks to check; `-` reads stdin.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
-    /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+    /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) with: Vec<PathBuf>,
-    /// Treats warnings as errors.
+    /// Treat warnings as errors.
     #[arg(long, value_parser = ["warnings"], value_name = "WHAT")]
     pub(crate) deny: Option<String>,
-    /// Fixes mistakes that have only one solution, and reports the changes.
+    /// Apply unambiguous fixes and list the changes.
     #[arg(long)]
     pub(crate) fix: bool,
-    /// Prints findings in the format of a CI system.
+    /// Print diagnostics as CI annotations.
     #[arg(long, value_parser = ["github"], value_name = "CI", conflicts_with = "json")]
     pub(crate) output: Option<String>,
 }
@@ -592,11 +592,11 @@ pub(crate) struct RehearseArgs {
     /// The version or the playbook, the cluster and the parameters.
     #[command(flatten)]
     pub(crate) run: RunArgs,
-    /// The number of rehearsals with faults; each has its own seed.
+    /// Number of rehearsals with faults; each uses a different seed.
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
     pub(crate) seeds: u64,
-    /// The number of faults in each rehearsal [default: one or two].
+    /// Number of faults per rehearsal [default: one or two].
     #[arg(long, value_name = "NUMBER", value_enum)]
     pub(crate) faults: Option<FaultCount>,
 }
@@ -622,11 +622,11 @@ impl FaultCount {
 
 /// Adapts an option of `kup run` to `kup rehearse`, which always simulates, and chooses the faults itself.
 fn for_rehearsal(arg: Arg) -> Arg {
-    let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION [default: a copy of the cluster of the kubeconfig]";
+    let shape = "A file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION [default: a copy of the current cluster]";
     match arg.get_id().as_str() {
         "sim" => arg.help(shape),
         "seed" => {
-            arg.requires(Reset).conflicts_with("seeds").help("Repeats only the rehearsal with this seed")
+            arg.requires(Reset).conflicts_with("seeds").help("Replay only the rehearsal with this seed")
         }
         "answer" => arg.requires(Reset),
         "hosts" | "no_cluster" | "fault" | "approval_codes" => {
@@ -639,30 +639,30 @@ fn for_rehearsal(arg: Arg) -> Arg {
 /// Actions on stored runs.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum RunsAction {
-    /// Removes the oldest runs that have ended.
+    /// Delete the oldest finished runs.
     Prune {
-        /// The number of ended runs to keep.
+        /// Number of finished runs to keep.
         #[arg(long, value_name = "NUMBER", default_value_t = 20)]
         #[arg(value_parser = whole_number::<usize>, allow_negative_numbers = true)]
         keep: usize,
     },
-    /// Writes a run into one file, so that another machine can take it over.
+    /// Export a run to a file, so another machine can take it over.
     Pack {
-        /// The run.
+        /// Run ID.
         run: String,
-        /// The new file; never replaces one.
+        /// File to create; never overwrites an existing one.
         file: PathBuf,
     },
-    /// Adds a packed run to the runs of this machine.
+    /// Import a packed run.
     Unpack {
-        /// The file from `kup runs pack`.
+        /// File created by `kup runs pack`.
         file: PathBuf,
     },
-    /// Repairs a node in the simulated cluster of a run: removes its faults, and starts what is down.
+    /// Clear a simulated node's faults and restart what is down.
     Repair {
-        /// The node.
+        /// Node name.
         node: String,
-        /// The run [default: the last one].
+        /// Run ID [default: the latest run].
         run: Option<String>,
     },
 }
@@ -670,56 +670,56 @@ pub(crate) enum RunsAction {
 /// Actions on fleets.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum FleetAction {
-    /// Plans every cluster, and shows one table; changes nothing.
+    /// Plan every cluster without changing anything.
     Plan {
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
     },
-    /// Runs the waves on this machine, or continues them.
+    /// Start or continue the waves from this machine.
     Run {
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
-        /// Upgrades a cluster again whose run was rolled back. Can be repeated.
+        /// Retry a cluster whose run was rolled back. Can be repeated.
         #[arg(long, value_name = "CLUSTER")]
         again: Vec<String>,
-        /// Does not ask before the start.
+        /// Skip the confirmation prompt.
         #[arg(long, short)]
         yes: bool,
     },
-    /// Does what the file allows now, and nothing if all is done; for cron and CI.
+    /// Reconcile the clusters with the fleet file; idempotent, for cron and CI.
     Apply {
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
-        /// Upgrades a cluster again whose run was rolled back. Can be repeated.
+        /// Retry a cluster whose run was rolled back. Can be repeated.
         #[arg(long, value_name = "CLUSTER")]
         again: Vec<String>,
         /// Has no effect, because this command never asks.
         #[arg(long, short, hide = true)]
         yes: bool,
     },
-    /// Shows the progress of the waves, what they wait for, and the next command.
+    /// Show each wave's progress and what to do next.
     Status {
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
-        /// Prints metrics in the text format of Prometheus.
+        /// Print metrics in the Prometheus text format.
         #[arg(long, conflicts_with = "json")]
         metrics: bool,
     },
-    /// Lets a closed wave start, after the wave before it is done.
+    /// Allow a closed wave to start once the previous wave is done.
     Open {
-        /// The wave.
+        /// Wave name.
         wave: String,
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
     },
-    /// Prints a Kubernetes Job for each wave, to run the fleet on a management cluster.
+    /// Print one Job per wave, to run on a management cluster.
     Manifests {
-        /// The file of the fleet.
+        /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
     },
@@ -728,22 +728,22 @@ pub(crate) enum FleetAction {
 /// The options of `kup update`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct UpdateArgs {
-    /// The packages [default: all]. Without `@TAG`, a version tag moves to the newest one, and a branch to its last commit.
+    /// Packages to update [default: all]. Without `@TAG`, a version tag moves to the latest version, and a branch to its latest commit.
     #[arg(value_name = "NAME@TAG")]
     pub(crate) packages: Vec<String>,
-    /// Shows what would change, and changes nothing.
+    /// Only show what would change.
     #[arg(long, conflicts_with_all = ["yes", "accept", "restore"])]
     pub(crate) dry_run: bool,
-    /// Writes the files in lib/ into kup.lock as they are now; needs no network.
+    /// Record local changes to lib/ in kup.lock; works offline.
     #[arg(long, conflicts_with = "restore")]
     pub(crate) accept: bool,
-    /// Discards changes in lib/, and fetches the commit in kup.lock again.
+    /// Discard local changes to lib/ and fetch the locked commit again.
     #[arg(long)]
     pub(crate) restore: bool,
-    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
-    /// Does not ask before the change.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub(crate) yes: bool,
 }

@@ -19,10 +19,10 @@ const COLUMNS: usize = 80;
 /// The groups of `kup help --all`, each with its commands. `kup --help` has only the first one.
 const GROUPS: [(&str, &str); 7] = [
     ("Commands", "upgrade plan status why logs resume rollback doc"),
-    ("Prepare and practise", "hosts rbac check-apis rehearse capture tables"),
+    ("Prepare and rehearse", "hosts rbac check-apis rehearse capture tables"),
     ("Control a run", "approve pause retry skip abort takeover"),
-    ("Look at runs", "watch report show runs"),
-    ("Upgrade many clusters", "fleet"),
+    ("Inspect runs", "watch report show runs"),
+    ("Upgrade multiple clusters", "fleet"),
     ("Run and write playbooks", "run new check fmt test add update remove explain"),
     ("Shells, editors and agents", "completion man lsp mcp"),
 ];
@@ -67,8 +67,8 @@ pub(crate) fn instead_of(error: clap::Error, words: &[String]) -> clap::Error {
 fn first_screen(kup: &Command) -> String {
     format!(
         "{}\n{}\n\
-         `kup COMMAND -h` shows the examples and the usual options of a command.\n\
-         `kup help --all` lists all commands, the global options and the exit codes.",
+         Use `kup COMMAND -h` for a command's examples and common options.\n\
+         Use `kup help --all` for all commands, global options and exit codes.",
         beginning("kup"),
         group(kup, GROUPS[0])
     )
@@ -114,7 +114,7 @@ fn with_help(mut command: Command, parent: &str, is_short: bool) -> Command {
     let mut template = beginning(&name) + "\n{all-args}";
     if is_short {
         command = command.mut_args(|arg| shortened(arg, entry));
-        template += &format!("\n\n`{name} --help` describes all options.");
+        template += &format!("\n\nUse `{name} --help` for all options.");
     }
     command.help_template(template).mut_subcommands(|action| with_help(action, &name, is_short))
 }

@@ -32,7 +32,8 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
     if error.kind() == ErrorKind::MissingRequiredArgument && lacks_version(error) {
         let command = planning_command(words)?;
         return Some(format!(
-            "name a version, as in `kup {command} v1.37`, or a playbook; `kup upgrade` lists the versions"
+            "specify a version, as in `kup {command} v1.37`, or a playbook; `kup upgrade` lists the \
+             available versions"
         ));
     }
     if error.kind() != ErrorKind::UnknownArgument {
@@ -45,7 +46,7 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
         error.remove(ContextKind::SuggestedArg);
         Some(hint)
     } else if word.starts_with('=') {
-        Some("write a parameter and its value without spaces: --set NAME=VALUE".to_string())
+        Some("remove the spaces around `=`: --set NAME=VALUE".to_string())
     } else {
         let is_pair = word.contains('=') && !word.starts_with('-');
         is_pair.then(|| format!("to set a parameter: --set {}", shell_word(&word)))

@@ -23,9 +23,9 @@ const VERSION: &str = "2026-07-28";
 const OLDER: [&str; 4] = ["2025-11-25", "2025-06-18", "2025-03-26", "2024-11-05"];
 
 /// The server describes itself to the model with this text.
-const INSTRUCTIONS: &str = "kup upgrades Kubernetes clusters from playbooks. These tools only read. Only a person starts, \
-                            resumes or approves a run. To propose a run, make a plan, and give the person the command \
-                            with the hash of this plan.";
+const INSTRUCTIONS: &str = "kup upgrades Kubernetes clusters from playbooks. These tools are read-only: \
+     only the user can start, resume or approve a run. To propose a run, create a plan and give the user \
+     the command with its hash.";
 
 // The codes of JSON-RPC and of the protocol.
 const NOT_JSON: i32 = -32700;
@@ -78,11 +78,11 @@ fn answer(tools: &Tools, line: &[u8], stops: &dyn Fn() -> bool) -> Option<Value>
         return None;
     }
     let Ok(message) = serde_json::from_slice::<Value>(line) else {
-        return Some(json!({"jsonrpc": "2.0", "error": error(NOT_JSON, "this line is not JSON")}));
+        return Some(json!({"jsonrpc": "2.0", "error": error(NOT_JSON, "invalid JSON")}));
     };
     let id = &message["id"];
     let answered = match message["method"].as_str() {
-        None => Err(error(NO_REQUEST, "this message has no method")),
+        None => Err(error(NO_REQUEST, "missing method")),
         Some(_) if id.is_null() => return None,
         Some(method) => perform(tools, method, &message["params"], stops),
     };
@@ -131,9 +131,9 @@ fn perform(tools: &Tools, method: &str, params: &Value, stops: &dyn Fn() -> bool
         "tools/call" => {
             let name = params["name"].as_str().unwrap_or_default();
             let called = tools.call(name, &params["arguments"], stops);
-            called.ok_or_else(|| error(WRONG_PARAMS, &format!("there is no tool `{name}`")))?
+            called.ok_or_else(|| error(WRONG_PARAMS, &format!("unknown tool `{name}`")))?
         }
-        _ => return Err(error(NO_METHOD, &format!("there is no method `{method}`"))),
+        _ => return Err(error(NO_METHOD, &format!("unknown method `{method}`"))),
     };
     if ["server/discover", "initialize"].contains(&method) {
         result["capabilities"] = json!({"tools": {}});

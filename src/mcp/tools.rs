@@ -123,7 +123,7 @@ impl Tools {
 /// Runs the command of a tool. Returns what it printed, and whether it failed. A playbook with mistakes or a plan
 /// that is blocked is an answer.
 fn run(command: &mut Command, stops: &dyn Fn() -> bool) -> Result<(Vec<String>, bool), String> {
-    let broken = |e: std::io::Error| format!("cannot start kup: {e}; start `kup mcp` again");
+    let broken = |e: std::io::Error| format!("cannot start kup: {e}; restart `kup mcp`");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let child = command.spawn().map_err(broken)?;
     let pid = Pid::from_child(&child);
@@ -136,7 +136,7 @@ fn run(command: &mut Command, stops: &dyn Fn() -> bool) -> Result<(Vec<String>, 
         if stops() {
             // It has only read, so nothing is left half done.
             let _ = kill_process(pid, Signal::TERM);
-            let why = "the command was ended, because stdin is closed; keep it open until the answer arrives";
+            let why = "the command was terminated because stdin was closed; keep it open until the response arrives";
             return Err(why.to_string());
         }
     };
@@ -173,7 +173,7 @@ impl Tool {
         let names: Vec<&str> = self.arguments.iter().map(|argument| argument.name.as_str()).collect();
         let mut given_names = given.as_object().into_iter().flat_map(Map::keys);
         if let Some(name) = given_names.find(|name| !names.contains(&name.as_str())) {
-            return Err(format!("there is no argument `{name}`; there are: {}", names.join(", ")));
+            return Err(format!("unknown argument `{name}`; expected one of: {}", names.join(", ")));
         }
         let mut options = Vec::new();
         let mut words = vec![OsString::from("--")];

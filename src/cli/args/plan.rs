@@ -7,28 +7,28 @@ use crate::report::plan::People;
 /// The form of a plan.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PlanForm {
-    /// Only shows the plan, with each step and command.
+    /// Only show the plan, with every step and command.
     #[arg(long, conflicts_with = "markdown")]
     pub(crate) steps: bool,
-    /// Only shows the plan, with diffs of files and objects.
+    /// Only show the plan, with diffs of files and objects.
     #[arg(long, conflicts_with_all = ["markdown", "downloads"])]
     pub(crate) diff: bool,
-    /// Only shows the plan, as a change request in Markdown.
+    /// Only show the plan, as a Markdown change request.
     #[arg(long, conflicts_with = "json")]
     pub(crate) markdown: bool,
-    /// Only lists the packages, files and images that the run needs; see `kup doc air-gap`.
+    /// Only list the packages, files and images to download; see `kup doc air-gap`.
     #[arg(long, conflicts_with_all = ["steps", "markdown"])]
     pub(crate) downloads: bool,
-    /// The ticket of the change request.
+    /// Ticket for the change request.
     #[arg(long, value_name = "TEXT", requires = "markdown")]
     ticket: Option<String>,
-    /// The person who carries out the change.
+    /// Person who carries out the change.
     #[arg(long, value_name = "TEXT", requires = "markdown")]
     owner: Option<String>,
-    /// The person or board that approves the change.
+    /// Person or board that approves the change.
     #[arg(long, value_name = "TEXT", requires = "markdown")]
     approver: Option<String>,
-    /// The person on call during the change.
+    /// Person on call during the change.
     #[arg(long, value_name = "TEXT", requires = "markdown")]
     on_call: Option<String>,
     /// Why the change is needed now.

@@ -20,66 +20,66 @@ pub(crate) struct RunArgs {
     /// A version such as v1.37, or a playbook: a file or `std/NAME`.
     #[arg(value_name = VERSION_OR_FILE, required_unless_present = "sim")]
     pub(crate) file: Option<PathBuf>,
-    /// The maintenance window, e.g. "Thu 22:00-02:00 UTC". Time zones such as Europe/Berlin work too. Downloads and checks run before it opens.
+    /// Maintenance window, e.g. "Thu 22:00-02:00 UTC". Time zones such as Europe/Berlin also work. Downloads and checks run before it opens.
     #[arg(long, value_name = "TIMES")]
     window: Option<String>,
-    /// How many workers may fail before the run pauses.
+    /// Number of failed workers to tolerate before pausing.
     #[arg(long, value_name = "NUMBER")]
     #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
     failures: Option<u32>,
-    /// How long `kup rollback` can restore the old version, e.g. 7d.
+    /// Rollback window: how long `kup rollback` can restore the old version, e.g. 7d.
     #[arg(long, value_name = "DURATION")]
     way_back: Option<String>,
-    /// Adds an extension, e.g. `std/ceph` or your own file. Can be repeated.
+    /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) with: Vec<PathBuf>,
-    /// Changes a setting, e.g. batch=3, canary=2 or soak=10m (`kup doc settings` lists them all). Can be repeated.
+    /// Change a setting, e.g. batch=3, canary=2 or soak=10m (`kup doc settings` lists them all). Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) set: Vec<String>,
-    /// Sets a parameter to the text of a file. Can be repeated.
+    /// Set a parameter to the contents of a file. Can be repeated.
     #[arg(long, value_name = "NAME=FILE")]
     pub(crate) set_file: Vec<String>,
-    /// A TOML file with parameters; `--set` and $KUP_PARAM_name override it.
+    /// Read parameters from a TOML file; `--set` and $KUP_PARAM_name override it.
     #[arg(long, value_name = "FILE")]
     pub(crate) values: Option<PathBuf>,
-    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
-    /// Leaves a worker out, for example a broken one. Can be repeated.
+    /// Exclude a worker, e.g. a broken one. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
-    /// Runs an `each` only for these nodes, for example new ones: w6,w7.
+    /// Limit per-node steps to these nodes, e.g. w6,w7.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Uses a simulated cluster, e.g. 1+2@v1.36.8. A shape is CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID for the cluster of a simulated run.
+    /// Use a simulated cluster, e.g. 1+2@v1.36.8. The cluster spec is CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID to reuse a simulated run's cluster.
     #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
     pub(crate) sim: Option<String>,
-    /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.
+    /// Inject a fault into the simulated cluster, e.g. F26@w2. Can be repeated.
     #[arg(long, value_name = "FAULT@NODE", requires = "sim")]
     pub(crate) fault: Vec<String>,
-    /// Gives the output of a command line on the simulated nodes, e.g. 'cat /etc/app/version=2.3'. Can be repeated.
+    /// Stub a command's output on simulated nodes, e.g. 'cat /etc/app/version=2.3'. Can be repeated.
     #[arg(long, value_name = "LINE=TEXT", requires = "sim")]
     pub(crate) answer: Vec<String>,
-    /// The seed for random choices of the simulation [default: 0].
+    /// Random seed for the simulation [default: 0].
     #[arg(long, value_name = "NUMBER", requires = "sim")]
     #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
     pub(crate) seed: Option<u64>,
-    /// Accepts a finding of a check for this run by its name, such as `disk-space@w3`. Can be repeated.
+    /// Accept a finding for this run, e.g. `disk-space@w3`. Can be repeated.
     #[arg(long, value_name = "FINDING")]
     pub(crate) accept: Vec<String>,
-    /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
+    /// Reason for `--accept`, shown in the plan and report. Give one for all findings, or one per finding.
     #[arg(long, value_name = "TEXT", requires = "accept")]
     pub(crate) why: Vec<String>,
-    /// How ssh reaches the nodes, e.g. `ubuntu@InternalIP`; also with ExternalIP, Hostname or Name [default: Name].
+    /// SSH destination for nodes, e.g. `ubuntu@InternalIP`; the address can also be ExternalIP, Hostname or Name [default: Name].
     #[arg(long, value_name = "DESTINATION", conflicts_with = "no_cluster")]
     pub(crate) ssh: Option<String>,
-    /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
+    /// Hosts file with SSH destinations and roles; see `kup doc hosts`.
     #[arg(long, value_name = "FILE", conflicts_with = "sim")]
     pub(crate) hosts: Option<PathBuf>,
-    /// Uses only the hosts file and no kubeconfig, for example if no apiserver answers.
+    /// Use only the hosts file and no kubeconfig, e.g. when the API server is down.
     #[arg(long, requires = "hosts")]
     pub(crate) no_cluster: bool,
-    /// Prints a code for each approval; `kup approve` then needs a terminal or the code.
+    /// Print a code for each approval; `kup approve` then requires a terminal or the code.
     #[arg(long)]
     pub(crate) approval_codes: bool,
 }
