@@ -86,10 +86,10 @@ impl PlanView<'_> {
             ("preflight", prose(&self.verdict.text())),
             ("duration", times.as_ref().map(|times| times.with_range()).unwrap_or_default()),
             ("cluster", literal(&cluster.with_size(&session.inventory))),
-            ("left out", literal(&session.inventory.excluded.join(", "))),
+            ("excluded", literal(&session.inventory.excluded.join(", "))),
             ("only", literal(&session.inventory.only.join(", "))),
             ("parameters", literal(&plan::params(plan))),
-            ("values for some steps", literal(&plan::own_values(plan).join("; "))),
+            ("per-step overrides", literal(&plan::own_values(plan).join("; "))),
             ("tables", prose(&stdlib::tables::Tables::in_use().notes().join("; "))),
         ]);
     }
@@ -102,7 +102,7 @@ impl PlanView<'_> {
         }
 
         let day = stdlib::release::end_of_support(now.minor())?;
-        Some(format!("Kubernetes {} gets no security fixes after {day}.", now.minor()))
+        Some(format!("Kubernetes {} stops receiving security fixes after {day}.", now.minor()))
     }
 
     /// Adds the blockers, the warnings and the accepted findings. Long lists of applications continue in the appendix.
@@ -114,7 +114,7 @@ impl PlanView<'_> {
 
         let mut points = Vec::new();
         for blocker in &self.verdict.blockers {
-            points.push(format!("**forbids the run** {}", open_point(blocker, appendix)));
+            points.push(format!("**blocks the run** {}", open_point(blocker, appendix)));
         }
         for warning in urgent {
             points.push(open_point(warning, appendix));
@@ -130,9 +130,9 @@ impl PlanView<'_> {
         }
         points.extend(others.iter().map(|why| prose(&why.line())));
 
-        page.heading("Open points");
+        page.heading("Open issues");
         if points.is_empty() {
-            page.paragraph("kup has found none.");
+            page.paragraph("None found.");
         } else {
             page.list(&points);
         }
@@ -145,13 +145,13 @@ impl PlanView<'_> {
         let result = if !is_rehearsed {
             "kup has not rehearsed this plan."
         } else if has_findings {
-            "kup has rehearsed these steps on a small simulated cluster; the open points have its findings."
+            "These steps were rehearsed on a small simulated cluster; the findings are listed under Open issues."
         } else {
-            "On a small simulated cluster, these steps broke no safety rule."
+            "These steps violated no safety rules on a small simulated cluster."
         };
         let notes: String = rehearsed.notes.iter().map(|note| sentence(note) + " ").collect();
         page.paragraph(&format!(
-            "**Rehearsal:** {result} {notes}To rehearse on a copy of the cluster, with faults:"
+            "**Rehearsal:** {result} {notes}To rehearse on a copy of the cluster with injected faults:"
         ));
 
         let options = RunOptions {
@@ -177,24 +177,24 @@ impl PlanView<'_> {
         if !first.is_empty() {
             impact_table(page, first);
             page.paragraph(
-                "The last column is the likely time. kup chooses the next node during the run, so tell the owners of an \
-                 application the whole time of the change.",
+                "The times in the last column are estimates. kup picks the node order during the run, so \
+                 give workload owners the full change window.",
             );
         }
         if !more.is_empty() {
-            appendix.heading("More applications");
+            appendix.heading("More workloads");
             impact_table(appendix, more);
         }
 
         let mut notes = Vec::new();
         if !more.is_empty() {
-            notes.push(format!("the appendix has {}", count(more.len(), "more application")));
+            notes.push(format!("the appendix lists {}", count(more.len(), "more workload")));
         }
         notes.extend(impact::chosen_losses(self.planned));
         notes.extend(interruptions(self.planned));
         notes.extend(drains.order.as_ref().map(order_line));
         if notes.is_empty() {
-            page.paragraph("kup knows of no interruption.");
+            page.paragraph("No disruption is expected.");
         } else {
             page.list(&notes.iter().map(|note| sentence(note)).collect::<Vec<String>>());
         }
@@ -208,20 +208,19 @@ impl PlanView<'_> {
         let mut rows = vec![
             ("window", prose(&windows(self.planned))),
             ("duration", times.with_range()),
-            ("of this", times.parts().unwrap_or_default()),
+            ("breakdown", times.parts().unwrap_or_default()),
         ];
         if let Some(asks) = plan.approval_count() {
-            rows.push(("approvals", format!("the run {asks}, and waits for the answer")));
+            rows.push(("approvals", format!("the run {asks} for approval and waits for it")));
         }
         if let Some(clock) = &times.in_windows {
             let at_worst = clock.ends_at_worst.as_deref().unwrap_or("unknown");
-            let closes =
-                "kup finishes the nodes that it has begun. The others wait until the window opens again.";
+            let closes = "kup finishes the nodes in progress. The rest wait for the next window.";
             rows.push(("expected end", clock.ends.clone()));
-            rows.push(("end in the worst case", at_worst.to_string()));
+            rows.push(("worst-case end", at_worst.to_string()));
             rows.push(("if the window closes", closes.to_string()));
             if cluster.simulated {
-                rows.push(("dates", "those of the simulated cluster".to_string()));
+                rows.push(("dates", "based on the simulated clock".to_string()));
             }
         }
         page.heading("Schedule");
@@ -243,17 +242,20 @@ impl PlanView<'_> {
         if !extras.is_empty() {
             let extras = prose(&extras.join(", "));
             page.paragraph(&format!(
-                "Beyond the Kubernetes documentation, kup {extras}: `kup doc control-plane-steps`."
+                "In addition to the upstream procedure, kup {extras}. See `kup doc control-plane-steps`."
             ));
         }
         if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
             page.paragraph(
-                "`smooth` adds flags to the API servers, which stay after the run: `kup doc control-plane`.",
+                "`smooth` adds API server flags that remain after the run. See `kup doc control-plane`.",
             );
         }
 
         page.paragraph(&format!(
-            "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates two differences. An outage in the table may last twice as long, because chance decides how often a pod moves. And an application with several replicas may always lack one pod, or a quarter of them:",
+            "{}. The command below runs only the reviewed plan, and fails if the steps have changed or the \
+             forecast has gotten worse. It tolerates two differences: an outage in the table may last up \
+             to twice as long, because a pod can be evicted more than once, and a workload with several \
+             replicas may always be short by one pod or a quarter of its pods.",
             self.counts()
         ));
         page.code(&PlanView { args: &self.args.clone().with_exact_version(), ..*self }.run_command());
@@ -270,11 +272,12 @@ impl PlanView<'_> {
             None => "The owner".to_string(),
         };
         page.paragraph(&format!(
-            "Also pause if an application has fewer ready pods than this request says. {who} then decides whether to continue or to go back."
+            "Pause the run yourself if a workload has fewer ready pods than forecast above. {who} then \
+             decides whether to continue or roll back."
         ));
         page.commands(&[
-            ("show the progress, the harm so far, and the next command", self.global.complete("kup status")),
-            ("let running steps finish, and start no new ones", self.global.complete("kup pause")),
+            ("show progress, downtime so far, and what to do next", self.global.complete("kup status")),
+            ("pause once the running steps finish", self.global.complete("kup pause")),
             ("continue", self.global.complete("kup resume")),
         ]);
     }
@@ -282,31 +285,31 @@ impl PlanView<'_> {
     fn backup(&self, page: &mut Page) {
         page.heading("Backup");
         let Some(backup) = self.afterwards().backup() else {
-            return page.paragraph("The run saves no snapshot of etcd on the machine that runs kup.");
+            return page.paragraph("The run does not save an etcd snapshot on the machine that runs kup.");
         };
 
         page.paragraph(&format!(
-            "The run saves etcd in this file, on the machine that runs kup. `{RUN}` is the ID of the run, which `kup runs` shows. \
-             The file has all Secrets, but not the data in volumes."
+            "The run saves an etcd snapshot to this file on the machine that runs kup. `{RUN}` is the run \
+             ID, as shown by `kup runs`. The snapshot contains all Secrets, but no volume data."
         ));
         page.code(&backup.file);
 
-        let warning = "Restore it only if objects of the cluster are lost. The API is down meanwhile, and all later writes are lost";
+        let warning = "Restore it only if cluster objects have been lost. The API is down during the restore, and all writes since the snapshot are lost";
         match &backup.restore {
             Some(command) => {
                 page.paragraph(&format!("{warning}:"));
                 page.code(command);
-                page.paragraph("If no API server answers, this command also needs a hosts file and `--no-cluster`: `kup doc maintain`.");
+                page.paragraph("If no API server is reachable, this command also needs a hosts file and `--no-cluster`. See `kup doc maintain`.");
             }
-            None => {
-                page.paragraph(&format!("{warning}. kup cannot write the command for this snapshot: {BLANK}"))
-            }
+            None => page.paragraph(&format!(
+                "{warning}. kup cannot generate the restore command for this snapshot: {BLANK}"
+            )),
         }
     }
 
     /// Adds the way back from each phase of the run, and from the loss of a control plane node.
     fn ways_back(&self, page: &mut Page) {
-        page.heading("Way back");
+        page.heading("Rollback");
         let phases = self.afterwards().phases();
         for phase in &phases {
             let when = sentence(&phase.when);
@@ -317,7 +320,7 @@ impl PlanView<'_> {
                     page.paragraph(&format!("**{when}** It takes {}. {loses}", phase.takes));
                     page.code(command);
                 }
-                None => page.paragraph(&format!("**{when}** There is no way back. {loses}")),
+                None => page.paragraph(&format!("**{when}** Rollback is not possible. {loses}")),
             }
         }
 
@@ -325,20 +328,22 @@ impl PlanView<'_> {
             let extensions = if self.planned.plan.attachments.is_empty() {
                 ""
             } else {
-                " They do not have the steps of your extensions."
+                " They do not include the steps from your extensions."
             };
             page.paragraph(&format!(
-                "The commands with `kup run` start a new run, which needs Ready nodes; `--without NODE` leaves a broken worker out.{extensions} \
-                 If the upgrade is paused, end it first:"
+                "The `kup run` commands start a new run.{extensions} Nodes to be downgraded may be \
+                 NotReady, but must be reachable; exclude a dead worker with `--without NODE`. If the \
+                 upgrade is paused, abort it first:"
             ));
-            page.code(&self.global.complete("kup abort --why 'going back'"));
+            page.code(&self.global.complete("kup abort --why 'rolling back'"));
         }
 
         if let Some(replace) = self.afterwards().replacement() {
             page.paragraph(
-                "**If a control plane node is lost.** Do not restart another one. Start its machine again if you can, and enter \
-                 `kup resume`. Otherwise replace it with this command, and start the upgrade again. After that, only the workers \
-                 can go back, because the new node has no manifests of the old version.",
+                "**If a control plane node is lost.** Do not restart any other control plane node. If you \
+                 can, bring the machine back up and run `kup resume`. Otherwise, replace it with the \
+                 command below and start the upgrade again. After that, only the workers can be \
+                 downgraded, because the new node has no manifests from the old version.",
             );
             page.code(&replace);
         }
@@ -349,10 +354,10 @@ impl PlanView<'_> {
         page.heading("Verification");
         page.list(&verifications.iter().map(|text| prose(text)).collect::<Vec<String>>());
 
-        page.paragraph("On the morning after:");
+        page.paragraph("After the change:");
         let mut commands = vec![
-            ("it must say `done`, and name no exception", self.global.complete("kup status")),
-            ("the record for the ticket", self.global.complete("kup report") + " > report.html"),
+            ("must report `done` with no exceptions", self.global.complete("kup status")),
+            ("save a report for the ticket", self.global.complete("kup report") + " > report.html"),
         ];
         if let Some(command) = self.afterwards().validation() {
             commands.push(("check health, versions, DNS and workloads again", command));
@@ -367,7 +372,7 @@ impl PlanView<'_> {
                 rows.push([literal(&stage.name), literal(&stage.nodes), literal(&stage.takes.text())]);
             }
             appendix.heading("Stages");
-            appendix.table(["stage", "nodes", "takes"], &rows);
+            appendix.table(["stage", "nodes", "duration"], &rows);
         }
 
         appendix.heading("Steps");
@@ -423,7 +428,7 @@ fn windows(planned: &Planned) -> String {
         }
     }
     if stages_of.is_empty() {
-        return "none, so changes start at once".to_string();
+        return "none; changes start immediately".to_string();
     }
 
     let mut all = Vec::new();

@@ -19,7 +19,7 @@ impl PlanView<'_> {
         } else if !medium.is_empty() {
             ("medium", medium)
         } else {
-            ("low", vec!["no application stops, and no step ends the way back".into()])
+            ("low", vec!["no workload goes down, and no step prevents a rollback".into()])
         }
     }
 
@@ -31,18 +31,18 @@ impl PlanView<'_> {
         }
 
         if self.has_change(Kind::Restore) {
-            risks.push("loss of data: all writes to etcd since the snapshot".to_string());
+            risks.push("data loss: all writes to etcd since the snapshot".to_string());
         }
-        risks.extend(naming("loss of data in", &self.endangered(DangerKind::DataLoss, true)));
+        risks.extend(naming("data loss in", &self.endangered(DangerKind::DataLoss, true)));
 
         risks.extend(naming("the run will pause because of", &self.endangered(DangerKind::Pause, true)));
         if drains.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked) {
             risks.push("a drain cannot finish".to_string());
         }
 
-        risks.extend(naming("all replicas can stop in", &self.stopping(|app| app.before > 1)));
+        risks.extend(naming("all replicas may go down in", &self.stopping(|app| app.before > 1)));
         if drains.cluster.is_none() && self.has_change(Kind::Drain) {
-            risks.push("kup has no forecast for the applications".to_string());
+            risks.push("kup has no forecast for the workloads".to_string());
         }
         risks
     }
@@ -54,18 +54,18 @@ impl PlanView<'_> {
         let accepted: Vec<String> = accepted.map(|danger| danger.application.clone()).collect();
 
         let mut risks = Vec::new();
-        risks.extend(naming("accepted loss of data in", &accepted));
+        risks.extend(naming("accepted data loss in", &accepted));
         let is_certain = false;
-        risks.extend(naming("the run can pause because of", &self.endangered(DangerKind::Pause, is_certain)));
-        risks.extend(naming("the only replica stops in", &self.stopping(|app| app.before == 1)));
+        risks.extend(naming("the run may pause because of", &self.endangered(DangerKind::Pause, is_certain)));
+        risks.extend(naming("single-replica downtime for", &self.stopping(|app| app.before == 1)));
 
         let facts = [
-            (stops_the_api(self.planned), "the API does not answer while its server restarts"),
-            (self.verdict.overrun.is_some(), "the work does not fit into the window"),
+            (stops_the_api(self.planned), "the API will be down while the API server restarts"),
+            (self.verdict.overrun.is_some(), "the work does not fit in the maintenance window"),
             (!plan.ends_of_way_back().is_empty(), "`kup rollback` cannot undo all steps"),
-            (self.has_change(Kind::Command), "kup cannot foresee what your own commands do"),
-            (!plan.accepted.is_empty(), "a finding of a check was accepted"),
-            (!self.verdict.warnings.is_empty(), "there are open points"),
+            (self.has_change(Kind::Command), "the impact of your own commands is unknown"),
+            (!plan.accepted.is_empty(), "a finding was accepted"),
+            (!self.verdict.warnings.is_empty(), "there are open issues"),
         ];
         for (applies, text) in facts {
             if applies {

@@ -15,7 +15,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
     let drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
     let timeouts: BTreeSet<u64> = drains.map(|step| step.timeout).collect();
     if let Some((shortest, longest)) = timeouts.first().zip(timeouts.last()) {
-        let mut text = format!("A drain fails after {}", duration(*shortest));
+        let mut text = format!("A drain times out after {}", duration(*shortest));
         if longest > shortest {
             text += &format!(", on some nodes after {}", duration(*longest));
         }
@@ -25,25 +25,24 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
     let Some(settings) = &plan.applications else { return all };
     let has_drains = !timeouts.is_empty();
     if has_drains && settings.only_warns {
-        all.push(
-            "kup does not stop for applications that lack pods, because `health` is `warn`.".to_string(),
-        );
+        all.push("kup does not pause for degraded workloads, because `health` is `warn`.".to_string());
     } else if has_drains {
         all.push(format!(
-            "When a node is back, kup waits for its applications. It pauses if one of them gets no new ready pod for {}. A startup probe or a GPU gives it more time.",
+            "After each node, kup waits for its workloads to recover, and pauses if one of them gains no \
+             ready pod for {}. Workloads with a startup probe or a GPU get more time.",
             duration(settings.recovery_timeout)
         ));
     }
     if !settings.of_nodes.is_empty() {
         let nodes: Vec<&str> = settings.of_nodes.keys().map(String::as_str).collect();
-        all.push(format!("An attachment gives another `health` or `recovery_timeout` to {}.", names(&nodes)));
+        all.push(format!("An attachment overrides `health` or `recovery_timeout` for {}.", names(&nodes)));
     }
 
     // A budget is the total time for which the addresses, or the API, may fail.
     let budgets = [(settings.harm, settings.urls.join(" or ")), (settings.api_harm, "the API".into())];
     for (budget, subject) in budgets {
         if let Some(budget) = budget {
-            all.push(format!("kup pauses if {subject} has failed for {} in total.", duration(budget)));
+            all.push(format!("kup pauses if {subject} is down for {} in total.", duration(budget)));
         }
     }
     all
@@ -53,16 +52,19 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
 fn after_a_failure(plan: &Plan) -> String {
     match plan.on_failure {
         OnFailure::Pause(_) | OnFailure::Continue(0) => {
-            "If a step still fails after its retries, kup finishes the nodes that it has begun, and pauses."
+            "If a step still fails after its retries, kup finishes the nodes in progress and pauses."
                 .to_string()
         }
         OnFailure::Continue(most) => format!(
-            "kup continues with up to {}. Such a worker stays out of service, and the pods that need it stay down. The next drain of the same application can then fail too. kup pauses if a canary or a control plane node fails.",
+            "kup continues with up to {}. A failed worker stays out of service, and pods that depend on it \
+             stay down, which can block the next drain that affects the same workload. kup pauses if a \
+             canary or a control plane node fails.",
             count(most as usize, "failed worker")
         ),
         OnFailure::Rollback => "If a step still fails after its retries, kup rolls the run back.".to_string(),
         OnFailure::Abort => {
-            "If a step still fails after its retries, kup ends the run, and undoes nothing.".to_string()
+            "If a step still fails after its retries, kup aborts the run without undoing anything."
+                .to_string()
         }
     }
 }
@@ -72,9 +74,10 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
     let mut all = Vec::new();
     if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
         let text = if test.is_turned_off() {
-            "kup does not test whether a changed node works, because `turn_off` has `node_test`."
+            "Node tests are disabled, because `turn_off` includes `node_test`."
         } else {
-            "Before a changed node gets pods again, kup starts a test pod there, and compares the node with the time before."
+            "Before a changed node returns to service, kup runs a test pod on it and compares the results \
+             with those from before the change."
         };
         all.push(text.to_string());
     }
@@ -84,15 +87,15 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
             .iter()
             .any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
         if waits_for_recovery && !settings.only_warns {
-            let text = "After each node, kup waits until its applications have as many ready pods as before.";
+            let text = "After each node, kup waits until its workloads have as many ready pods as before.";
             all.push(text.to_string());
         }
         if has_overlap {
-            let text = "The next worker may begin during this wait, if only pods of stateless Deployments are missing. `turn_off=overlap` disables this.";
+            let text = "The next worker may start during this wait if only stateless Deployments are still recovering. `turn_off=overlap` disables this.";
             all.push(text.to_string());
         }
         if !settings.urls.is_empty() {
-            all.push(format!("During the run, kup requests {} once a second.", settings.urls.join(", ")));
+            all.push(format!("During the run, kup probes {} once a second.", settings.urls.join(", ")));
         }
     }
 
@@ -109,7 +112,7 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
         all.push("The playbook has no check after its last change.".to_string());
     } else {
         let names = Vec::from_iter(last_checks).join(", ");
-        all.push(format!("The run is done only if these last steps pass: {names}."));
+        all.push(format!("The run is done only if these final checks pass: {names}."));
     }
     all
 }
