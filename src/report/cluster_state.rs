@@ -32,9 +32,8 @@ impl ClusterState {
         }
 
         let Some(leftovers) = &self.leftovers else {
-            lines.push(
-                "kup could not ask the cluster, so this status comes only from the journal".to_string(),
-            );
+            lines
+                .push("could not query the cluster, so this status is based only on the journal".to_string());
             return lines;
         };
         lines.extend(leftovers.iter().map(|leftover| format!("left behind: {leftover}")));
@@ -42,7 +41,7 @@ impl ClusterState {
         // An open run returns its own nodes.
         if !leftovers.is_empty() && self.open_runs.is_empty() {
             let command = Proposal::new(Remedy::run("std/release", &[]), "").line(saved);
-            lines.push(format!("`{command}` returns this to service"));
+            lines.push(format!("to clean up, run `{command}`"));
         }
         lines
     }

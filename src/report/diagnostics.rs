@@ -19,7 +19,7 @@ pub(crate) fn first_code(found: &[Diagnostic]) -> Option<&'static str> {
 
 /// Returns the hint to run `kup explain`.
 pub(crate) fn explanation(code: &str) -> String {
-    format!("{CYAN}hint{RESET}: `kup explain {code}` explains it with an example")
+    format!("{CYAN}hint{RESET}: run `kup explain {code}` for details and an example")
 }
 
 /// Returns the number of errors.

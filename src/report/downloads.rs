@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::json;
 
 const HEAD: &str = "\
-# The downloads of this plan. `kup doc air-gap` shows how to copy them.
-# Not listed: updates of the operating system, your add-ons, and what your own commands download.";
+# Downloads required by this plan. See `kup doc air-gap` to mirror them.
+# Not listed: OS updates, your add-ons, and anything that your own commands download.";
 
 /// The downloads by their kind.
 #[derive(Default, Serialize)]
@@ -62,14 +62,14 @@ impl Downloads {
     /// Returns the file for skopeo. It only copies images, so the other downloads are in comments.
     pub(crate) fn text(&self) -> String {
         let mut paragraphs = vec![HEAD.to_string()];
-        paragraphs.extend(comment("Missing in this list:", &self.unknown));
+        paragraphs.extend(comment("Missing from this list:", &self.unknown));
 
         let mut repositories: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for Package { name, version, manager, arch, source } in &self.packages {
             repositories.entry(source).or_default().push(format!("{name} {version} ({manager}, {arch})"));
         }
         for (source, packages) in repositories {
-            let place = if source.is_empty() { "the repositories of the nodes" } else { source };
+            let place = if source.is_empty() { "the nodes' repositories" } else { source };
             paragraphs.extend(comment(&format!("Packages from {place} with their dependencies:"), &packages));
         }
 

@@ -36,24 +36,24 @@ pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
         Mode::Finished(Outcome::Done) => return done(saved),
         Mode::Finished(Outcome::Compensated) => return rolled_back(saved),
         Mode::Finished(Outcome::Failed) if saved.state().rollback_started => {
-            (RED, "The rollback has failed, and some changes remain.".to_string())
+            (RED, "The rollback failed, and some changes remain.".to_string())
         }
         Mode::Finished(Outcome::Failed) if saved.state().aborted => {
             let has_undone = saved.plan().ids().any(|id| saved.state().step(id).state == StepState::Undone);
             let undone = if has_undone { "Some steps were undone." } else { "Nothing was undone." };
-            (RED, format!("Ended for good after {time}. {undone}"))
+            (RED, format!("Aborted after {time}. {undone}"))
         }
         Mode::Finished(Outcome::Failed) => (RED, format!("Failed after {time}, and some changes remain.")),
         Mode::Finished(Outcome::Paused) | Mode::Paused => (YELLOW, format!("Paused after {time}.")),
-        _ if !run.alive => (YELLOW, format!("Interrupted after {time}: its kup process has ended.")),
-        Mode::Stopping => (YELLOW, format!("Stopping after {time}: the running steps finish.")),
+        _ if !run.alive => (YELLOW, format!("Interrupted after {time}: its kup process exited.")),
+        Mode::Stopping => (YELLOW, format!("Stopping after {time}: waiting for running steps to finish.")),
         Mode::RollingBack => (YELLOW, "Rolling back.".to_string()),
         Mode::Going => (GREEN, format!("Running for {time}.")),
     };
 
     let mut sentences = vec![format!("{BOLD}{color}{text}{RESET}")];
     sentences.extend(progress(saved));
-    sentences.extend(left.map(|left| format!("The rest takes {}.", about(left))));
+    sentences.extend(left.map(|left| format!("Time left: {}.", about(left))));
     sentences.join(" ")
 }
 
@@ -77,7 +77,7 @@ fn done(saved: &RunRecord) -> String {
             let some = if nodes < all { format!("{nodes} of {all} nodes of ") } else { String::new() };
             format!("{verb} {some}{cluster} to {version} in {time}{except}.")
         }
-        None if changes == 0 => format!("Done in {time}{except}. Nothing had to be changed on {cluster}."),
+        None if changes == 0 => format!("Done in {time}{except}. No changes were needed on {cluster}."),
         None => format!("Done{except}: {} on {cluster} in {time}.", count(changes, "change")),
     };
     format!("{BOLD}{}{text}{RESET}", if except.is_empty() { GREEN } else { YELLOW })
@@ -96,7 +96,7 @@ fn progress(saved: &RunRecord) -> Option<String> {
         return Some(format!(
             "{nodes} of {} {} {version}.",
             count(all, "node"),
-            if nodes == 1 { "has" } else { "have" }
+            if nodes == 1 { "is at" } else { "are at" }
         ));
     }
 
@@ -167,7 +167,7 @@ pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
     let mut sentences = Vec::new();
     for (gap, nodes) in &saved.summary().untested {
         let nodes = first_of(&Vec::from_iter(nodes.iter().cloned()));
-        sentences.push(one_line(&format!("On {nodes}, kup has not tested {}.", gap.trim_end_matches('.'))));
+        sentences.push(one_line(&format!("On {nodes}, kup did not test {}.", gap.trim_end_matches('.'))));
     }
     for (warning, nodes) in &saved.summary().warnings {
         let mut label = "Warning".to_string();

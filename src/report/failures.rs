@@ -137,11 +137,11 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
         let others: Vec<String> =
             alike[1..].iter().map(|(id, _)| parts.name_for(saved.plan(), *id)).collect();
         if !others.is_empty() {
-            lines.push(writer.rows.below("", &format!("the same on {}", first_of(&others))));
+            lines.push(writer.rows.below("", &format!("also on {}", first_of(&others))));
         }
     }
     if shown < kinds.len() {
-        lines.push(format!("  and {} more; `kup status` shows all", kinds.len() - shown));
+        lines.push(format!("  and {} more; see `kup status`", kinds.len() - shown));
     }
     lines
 }
@@ -153,7 +153,7 @@ pub(crate) fn last_failures(saved: &RunRecord) -> Vec<String> {
     let mut lines: Vec<String> =
         shown.flat_map(|(step, failed)| describe(saved, *step, failed, "")).collect();
     if failures.len() > SHOWN {
-        lines.push(format!("  and {} more; `{}` shows all", failures.len() - SHOWN, saved.command("status")));
+        lines.push(format!("  and {} more; see `{}`", failures.len() - SHOWN, saved.command("status")));
     }
     lines
 }
@@ -178,13 +178,13 @@ fn how(
     failed: &FailedAttempt,
 ) -> &'static str {
     match (failed.attempt, state.step(step).state) {
-        (Attempt::LastUndo, _) if what.is_wait() => "failed in the rollback",
+        (Attempt::LastUndo, _) if what.is_wait() => "failed during rollback",
         (_, StepState::Undone | StepState::UndoFailed) if what.is_wait() => "failed",
         (Attempt::LastUndo, _) => "cannot be undone",
         (_, StepState::Undone) => "failed, undone",
         (_, StepState::UndoFailed) => "failed, not undone",
         (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
-        (_, StepState::Skipped) => "failed, left out",
+        (_, StepState::Skipped) => "failed, excluded",
         _ => "failed",
     }
 }

@@ -12,7 +12,11 @@ const CLUSTER_GAUGES: [(&str, &str, Sample); 4] = [
     ("cluster_state", "The state of a cluster.", state),
     ("cluster_info", "The oldest version in a cluster, and its target.", info),
     ("cluster_behind", "1 if a cluster is older than its target.", behind),
-    ("cluster_behind_since_timestamp_seconds", "The day of the first release that a cluster lacks.", since),
+    (
+        "cluster_behind_since_timestamp_seconds",
+        "The date of the first release that a cluster is missing.",
+        since,
+    ),
 ];
 
 /// Returns the metrics. Names and versions have no characters that a label must escape.

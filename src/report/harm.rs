@@ -116,7 +116,7 @@ impl HarmLine {
         } else if self.workloads_not_measured >= SHORTEST_GAP {
             Some(format!("not measured for {}", took(self.workloads_not_measured)))
         } else if self.workloads.is_empty() {
-            Some("none has lacked a ready pod".to_string())
+            Some("no replicas became unavailable".to_string())
         } else {
             None
         }
@@ -137,7 +137,7 @@ impl HarmLine {
         if self.gaps > 0 {
             rows.push((
                 "not measured".to_string(),
-                format!("{} in which kup was not running", count(self.gaps as usize, "period")),
+                format!("{} while kup was not running", count(self.gaps as usize, "period")),
             ));
         }
         rows
@@ -161,15 +161,15 @@ impl AddressLine {
     fn text(&self) -> String {
         let Some(failed) = self.failed else { return "not measured".to_string() };
 
-        let mut parts = vec![format!("{} of {} failed", took(failed), took(self.measured))];
+        let mut parts = vec![format!("down for {} of {}", took(failed), took(self.measured))];
         if failed > 0 {
-            parts.push(format!("longest {}{}", took(self.longest), during(&self.during)));
+            parts.push(format!("longest outage {}{}", took(self.longest), during(&self.during)));
         }
         if self.not_measured >= SHORTEST_GAP {
             parts.push(format!("not measured for {}", took(self.not_measured)));
         }
         if let Some(budget) = self.budget {
-            parts.push(format!("budget {}", took(budget)));
+            parts.push(format!("downtime budget {}", took(budget)));
         }
         parts.join(", ")
     }
@@ -197,17 +197,17 @@ impl WorkloadLine {
         let first = if self.is_repeated { "first " } else { "" };
         let cause = match self.drains.as_slice() {
             [] => during(&self.during),
-            [node] => format!(", {first}because of the drain of {node}"),
-            nodes => format!(", {first}because of the drains of {}", first_of(nodes)),
+            [node] => format!(", {first}caused by draining {node}"),
+            nodes => format!(", {first}caused by draining {}", first_of(nodes)),
         };
         let lowest =
-            format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted));
+            format!("dropped to {} of {} ready for {}{cause}", self.lowest, self.before, took(self.lasted));
 
         match self.now {
             None => lowest,
-            Some(_) if self.still && !self.is_repeated => format!("not recovered yet: {lowest}"),
+            Some(_) if self.still && !self.is_repeated => format!("still degraded: {lowest}"),
             Some(Missing { ready, before, lasted }) => {
-                format!("not recovered yet: {ready} of {before} ready, for {}; {lowest}", took(lasted))
+                format!("still degraded: {ready} of {before} ready for {}; {lowest}", took(lasted))
             }
         }
     }
@@ -257,11 +257,11 @@ pub(crate) fn harm_lines(plan: &Plan, run: &RunSummary) -> Vec<String> {
     let more = run.harm.lowest().len() - harm.workloads.len();
     if more > 0 {
         let place = harm.addresses.len() + harm.workloads.len();
-        rows.insert(place, (count(more, "more workload"), "`kup report` has them".to_string()));
+        rows.insert(place, (count(more, "more workload"), "see `kup report`".to_string()));
     }
 
     let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-    let mut lines = vec!["harm:".to_string()];
+    let mut lines = vec!["availability:".to_string()];
     for (name, text) in &rows {
         lines.push(format!("  {:<width$}  {}", one_line(name), one_line(text)));
     }
@@ -295,11 +295,12 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     }
     if !lacking.is_empty() {
         let state = match past {
-            Some(when) => format!("lacked pods {when}"),
-            None if lacking.len() == 1 => "lacks pods".to_string(),
-            None => "lack pods".to_string(),
+            Some(when) if lacking.len() == 1 => format!("was degraded {when}"),
+            Some(when) => format!("were degraded {when}"),
+            None if lacking.len() == 1 => "is degraded".to_string(),
+            None => "are degraded".to_string(),
         };
-        let text = format!("{} {state}: {}.", count(lacking.len(), "application"), first_of(&lacking));
+        let text = format!("{} {state}: {}.", count(lacking.len(), "workload"), first_of(&lacking));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     }
 
@@ -312,16 +313,16 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         }
     }
     if !earlier.is_empty() {
-        let state = past.map_or("are missing".to_string(), |when| format!("were missing {when}"));
-        let text = format!("Pods {state}: {}.", first_of(&earlier));
+        let state = past.map_or("are unavailable".to_string(), |when| format!("were unavailable {when}"));
+        let text = format!("Replicas {state}: {}.", first_of(&earlier));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     } else if !is_over && run.failures().iter().any(|(_, failed)| failed.failure.is_regression) {
         // Ready pods prove nothing while the network is down.
         sentences.push(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
     } else if lacking.is_empty() && sees_now && !is_over {
         sentences.push(match past {
-            Some(when) => format!("No application lacked pods {when}."),
-            None => "No application lacks pods now.".to_string(),
+            Some(when) => format!("All workloads were fully available {when}."),
+            None => "All workloads are fully available.".to_string(),
         });
     }
 
@@ -336,27 +337,23 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         }
     }
     if let Some((name, longest)) = stopped.iter().max_by_key(|(_, low)| low.lasted) {
-        let which = if stopped.len() == 1 { "" } else { ", the longest" };
+        let which = if stopped.len() == 1 { "was down" } else { "were down, the longest" };
         let earlier = if is_over { "" } else { "Earlier, " };
-        let all = format!("{earlier}{}", count(stopped.len(), "application"));
-        sentences.push(format!(
-            "{all} stopped{which} for {} ({}).",
-            took(longest.lasted),
-            without_kind(name)
-        ));
+        let all = format!("{earlier}{}", count(stopped.len(), "workload"));
+        sentences.push(format!("{all} {which} for {} ({}).", took(longest.lasted), without_kind(name)));
     } else if is_over && sight.measured > 0 && lacking.is_empty() && run.regressions.is_empty() {
-        sentences.push("No application stopped.".to_string());
+        sentences.push("No workload went down.".to_string());
     }
     if is_over && !run.regressions.is_empty() {
         sentences.push(
-            "Check your applications: a pod can be Ready and still fail because of a regression.".to_string(),
+            "Check your workloads: a pod can be Ready and still fail because of a regression.".to_string(),
         );
     }
 
     // An outage of the API also hides the applications, and has its own sentence.
     let is_unexplained = sight.not_measured >= harm.outages_of(API).failed + SHORTEST_GAP;
     if is_over && harm.periods.contains_key(WORKLOADS) && is_unexplained {
-        sentences.push(format!("kup could not see the applications for {}.", took(sight.not_measured)));
+        sentences.push(format!("Workloads could not be monitored for {}.", took(sight.not_measured)));
     }
     sentences
 }
@@ -371,11 +368,11 @@ fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
         match outages.longest {
             // There were several outages.
             Some((_, longest)) if longest < outages.failed => sentences.push(format!(
-                "{name} did not answer for {}, at most {} at a time.",
+                "{name} was down for {} in total (longest outage: {}).",
                 took(outages.failed),
                 took(longest)
             )),
-            Some(_) => sentences.push(format!("{name} did not answer for {}.", took(outages.failed))),
+            Some(_) => sentences.push(format!("{name} was down for {}.", took(outages.failed))),
             None => {
                 has_gaps |= outages.not_measured >= SHORTEST_GAP;
                 good.push(name);
@@ -385,7 +382,7 @@ fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
 
     if is_over && !good.is_empty() {
         // kup can only say "always" if it has measured all the time.
-        let when = if has_gaps { "answered whenever kup asked" } else { "always answered" };
+        let when = if has_gaps { "responded to every probe" } else { "stayed up" };
         sentences.insert(0, format!("{} {when}.", first_of(&good)));
     }
     sentences

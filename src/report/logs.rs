@@ -45,7 +45,7 @@ impl<'p> LogText<'p> {
             return "hooks and background work".to_string();
         };
         let node = entry.node.as_ref().map(|node| format!("{node} ")).unwrap_or_default();
-        let undo = if entry.undo { "undo of " } else { "" };
+        let undo = if entry.undo { "undo " } else { "" };
         one_line(&format!("{node}{undo}{}", self.plan.step(*id).text))
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
     let mut texts = Vec::new();
     for after in scheduler.unfinished_pairs() {
         let place = &scheduler.plan().attachments[after.attachment].place;
-        texts.push(format!("{}: {place} ran its before, but not its after", after.subject));
+        texts.push(format!("{}: {place} ran its `before` block but not its `after` block", after.subject));
     }
     texts
 }
@@ -71,20 +71,20 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("back in service", returned(scheduler)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("taken out of service by this run", out_of_rotation(scheduler)),
-        ("rolled back, and to do again", rolled_back(scheduler)),
-        ("half undone", names(&left.half_undone)),
-        ("not reached, so not rolled back", names(&left.unreachable)),
-        ("not Ready at the start, and not changed", names(&unready_and_unchanged(saved))),
+        ("rolled back, will be redone", rolled_back(scheduler)),
+        ("partly undone", names(&left.half_undone)),
+        ("unreachable, so not rolled back", names(&left.unreachable)),
+        ("NotReady at the start, and unchanged", names(&unready_and_unchanged(saved))),
     ]);
     for (node, marks) in marks(saved) {
-        lines.push(("marked by this run", format!("{node} has {}", marks.join(", "))));
+        lines.push(("labeled or annotated by this run", format!("{node} has {}", marks.join(", "))));
     }
     for text in unfinished_pairs(scheduler) {
         lines.push(("unfinished", text));
     }
 
     for text in released_holds(saved) {
-        lines.push(("may be released", text));
+        lines.push(("possibly unheld", text));
     }
 
     // Until the rollback ends, these nodes and steps only wait for their turn.
@@ -117,7 +117,7 @@ fn released_holds(saved: &RunRecord) -> Vec<String> {
 
         let held = stdlib::packages::released_holds(before);
         if !held.is_empty() {
-            texts.push(format!("the hold of {} on {node}; std/release restores it", held.join(" and ")));
+            texts.push(format!("{} on {node}; std/release restores the package hold", held.join(" and ")));
         }
     }
     texts
@@ -147,7 +147,7 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
     }
     for (node, id) in saved.scheduler().changes_for_left_out_nodes() {
         let step = &saved.plan().step(id).text;
-        lines.push(one_line(&format!("{node} is left out, but the change of `{step}` remains")));
+        lines.push(one_line(&format!("{node} is excluded, but the change made by `{step}` remains")));
     }
     lines
 }
@@ -220,7 +220,7 @@ fn returned(scheduler: &Scheduler) -> String {
     let mut texts = Vec::new();
     if !state.node_tests.returned.is_empty() {
         let nodes = names(&state.node_tests.returned);
-        texts.push(format!("{nodes}, despite the failed node test, because applications were down"));
+        texts.push(format!("{nodes}, despite the failed node test, because workloads were down"));
     }
 
     let mut unfinished = scheduler.returned_nodes();
@@ -260,7 +260,7 @@ fn restored_servers(saved: &RunRecord) -> String {
         let was_asked = saved.scheduler().rolled_back_nodes().contains(&node.name.as_str());
         if is_restored && !was_asked && node.control_plane && versioned(step).next().is_some() {
             texts.push(format!(
-                "kup has undone `{}` on {}, so its servers run again",
+                "kup undid `{}` on {}, so its control plane is running again",
                 step.short_text(),
                 node.name
             ));
@@ -292,7 +292,7 @@ fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
             text += &format!(" on {}", nodes.join(", "));
             // Only long commands continue without kup.
             if is_long {
-                text += "; check there whether it is still active: systemctl list-units 'kup-*'";
+                text += "; check on the node whether it is still running: systemctl list-units 'kup-*'";
             }
         }
         texts.push(text);

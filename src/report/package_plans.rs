@@ -58,7 +58,7 @@ fn describe(old: &Side, new: &Side) -> Option<String> {
     let mut broken = new.errors.clone();
     broken.retain(|error| old.errors.iter().all(|known| known.message != error.message));
     if !broken.is_empty() {
-        text += &format!("`kup check` will refuse it\n{}\n", draw(&new.checked.sources, &broken));
+        text += &format!("`kup check` will reject it\n{}\n", draw(&new.checked.sources, &broken));
     }
 
     let had_errors = old.checked.program.is_none() && !old.errors.is_empty();
@@ -66,9 +66,9 @@ fn describe(old: &Side, new: &Side) -> Option<String> {
         let examples = example_clusters::plans(before).into_iter().zip(example_clusters::plans(after));
         text += &printable(&describe_plans(old, new, examples.collect()));
     } else if had_errors && new.errors.is_empty() {
-        text += "has errors now, and none after the change";
+        text += "has errors that this change fixes";
     } else if had_errors {
-        text += "cannot be compared, because it has errors already; does it need `--path`?";
+        text += "cannot be compared, because it already has errors; does it need `--path`?";
     }
 
     if text.is_empty() { None } else { Some(text) }
@@ -89,8 +89,8 @@ fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> 
                     lines
                 }
             }
-            (Ok(_), Err(why)) => format!("there will be no plan: {why}\n"),
-            (Err(why), Ok(_)) => format!("there was no plan: {why}\n"),
+            (Ok(_), Err(why)) => format!("planning will fail: {why}\n"),
+            (Err(why), Ok(_)) => format!("planning failed before: {why}\n"),
             (Err(_), Err(_)) => String::new(),
         };
         if !lines.is_empty() {
@@ -105,7 +105,7 @@ fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> 
     if examples.iter().any(|(_, after)| after.plan.is_ok()) {
         "the plan stays the same on the example clusters, with default and example parameters".to_string()
     } else {
-        "fits no example cluster; compare `kup plan` before and after the change".to_string()
+        "cannot be planned on any example cluster; compare `kup plan` before and after the change".to_string()
     }
 }
 

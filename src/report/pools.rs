@@ -21,7 +21,7 @@ pub(crate) struct Pools(Vec<NodeProgress>);
 
 impl Pools {
     /// The headings of [`Pools::rows`].
-    pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "to do", "kubelets", ""];
+    pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "remaining", "kubelets", ""];
 
     /// The headings of [`Pools::problems`].
     pub(super) const PROBLEM_HEADS: [&str; 5] = ["node", "pool", "state", "kubelet", "problem"];
@@ -63,7 +63,7 @@ impl Pools {
         for node in self.0.iter().filter(|node| !node.problem.is_empty()) {
             let mut version = node.version.as_deref().unwrap_or("-").to_string();
             if let Some(installed) = &node.installed {
-                version += &format!(" ({installed} is installed)");
+                version += &format!(" ({installed} installed)");
             }
             rows.push(
                 [node.node.as_str(), &node.pool, node.state.words(), &version, &node.problem].map(one_line),
@@ -101,7 +101,7 @@ impl Pools {
         if !shown.is_empty() {
             lines.push(layout.table("  ", shown, 1));
             if !rest.is_empty() {
-                lines.push(format!("  and {} more; `kup report` has them", rest.len()));
+                lines.push(format!("  and {} more; see `kup report`", rest.len()));
             }
             lines.push(String::new());
         }
@@ -122,7 +122,7 @@ impl Pools {
             lines.push(indented(Pools::PROBLEM_HEADS, shown));
         }
         if !rest.is_empty() {
-            lines.push(format!("  and {} more; `kup report` has them", rest.len()));
+            lines.push(format!("  and {} more; see `kup report`", rest.len()));
         }
         lines.push(String::new());
         lines

@@ -117,7 +117,7 @@ fn preparations(one: &Rehearsal) -> Vec<String> {
     {
         let time = took(millis(worst.lasted));
         all.push(format!(
-            "{} has no ready replica for {time}: give it more replicas and a disruption budget, or tell its owners",
+            "{} has no ready replicas for {time}: add replicas and a PDB, or notify its owners",
             worst.workload
         ));
     }
@@ -229,11 +229,14 @@ impl Summary {
         }
         let rest: usize = self.stopped.iter().skip(SHOWN_REASONS).map(|group| group.count).sum();
         if rest > 0 {
-            lines.push(format!("{rest:6} stopped for other reasons; `--json` has all of them"));
+            lines.push(format!("{rest:6} stopped for other reasons; use `--json` to see all"));
         }
 
         let color = if self.is_good() { GREEN } else { RED };
-        lines.push(format!("{color}{:6}{RESET} broke a law, lost data or got stuck", self.broken.len()));
+        lines.push(format!(
+            "{color}{:6}{RESET} violated a safety rule, lost data or got stuck",
+            self.broken.len()
+        ));
         for Broken { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
             let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
             lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
@@ -286,13 +289,13 @@ impl WorstMoment {
 
 /// Returns the forecast of the plan, so that a reader can compare the rehearsals with it.
 pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> String {
-    let mut lines = vec![format!("forecast of the plan, without faults: {}", times.with_range())];
+    let mut lines = vec![format!("plan forecast, without faults: {}", times.with_range())];
     lines.extend(times.parts());
     lines.extend(times.not_included());
     lines.extend(times.measured_by());
     if let Some(windows) = &times.in_windows {
         let waits = about(windows.waits);
-        lines.push(format!("the times of the rehearsals also include {waits} of waiting for the window"));
+        lines.push(format!("rehearsal times also include {waits} of waiting for the window"));
     }
     lines.extend(application_lines(applications, SHOWN_APPLICATIONS));
     printable(&lines.join("\n  ")).to_string()
@@ -311,7 +314,7 @@ pub(crate) fn details(one: &Rehearsal) -> String {
     };
     lines.push(format!("{}{after}{reason}", end_in_words(one.end)));
 
-    lines.extend(one.mistakes().iter().map(|mistake| format!("{RED}wrong{RESET}: {}", one_line(mistake))));
+    lines.extend(one.mistakes().iter().map(|mistake| format!("{RED}problem{RESET}: {}", one_line(mistake))));
     lines.extend(one.worst.as_ref().map(|worst| WorstMoment::new(one.seed, worst).text()));
     lines.join("\n")
 }

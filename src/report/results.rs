@@ -145,10 +145,10 @@ impl Results {
                 None
             }
             Event::AttemptFailed { step, failure, .. } | Event::UndoRetried { step, failure, .. } => {
-                self.trouble(plan, *step, " is tried again", &one_line(&root_cause(failure)))
+                self.trouble(plan, *step, " will be retried", &one_line(&root_cause(failure)))
             }
             Event::StepSlow { step, until, .. } => {
-                let text = format!("it fails in {}, unless it ends before", took(until.saturating_sub(at)));
+                let text = format!("it times out in {}", took(until.saturating_sub(at)));
                 self.trouble(plan, *step, " is slow", &text)
             }
             Event::Measured(measured) => self.outage(measured),
@@ -159,7 +159,8 @@ impl Results {
                 Some(self.rows().short(WENT_WELL, &name_of_gate(plan, *gate), &text, ""))
             }
             Event::WindowAwaited { gate, window, opens } => {
-                let text = one_line(&format!("waits for the window {window}, which opens {opens}"));
+                let text =
+                    one_line(&format!("waiting for the maintenance window {window}, which opens {opens}"));
                 let is_new = self.troubles.entry("window".to_string()).or_default().insert(text.clone());
                 if is_new { Some(self.rows().long(TROUBLE, &name_of_gate(plan, *gate), &text)) } else { None }
             }
@@ -471,9 +472,9 @@ impl Results {
         let [.., before, _] = self.summary.harm.periods.get(of)?.as_slice() else { return None };
         let time = took(self.summary.harm.length(before));
         let (subject, text) = match before.state {
-            Reading::Failed if of != WORKLOADS => (of.as_str(), format!("{of} did not answer for {time}")),
+            Reading::Failed if of != WORKLOADS => (of.as_str(), format!("{of} was down for {time}")),
             Reading::Low { ready: 0, .. } => {
-                (WORKLOADS, format!("{} had no pod for {time}", without_kind(of)))
+                (WORKLOADS, format!("{} had no ready pods for {time}", without_kind(of)))
             }
             _ => return None,
         };
@@ -481,7 +482,7 @@ impl Results {
         if !self.is_new("outage", subject.to_string()) {
             return None;
         }
-        let text = format!("{} {DIM}(the total is at the end){RESET}", one_line(&text));
+        let text = format!("{} {DIM}(totals at the end){RESET}", one_line(&text));
         Some(self.rows().long(TROUBLE, "outage", &text))
     }
 

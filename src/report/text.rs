@@ -120,7 +120,7 @@ impl Text {
             }
             Event::UnplannedWork { step, now, then, first, .. } => {
                 let names: Vec<String> = first.iter().map(|id| format!("`{}`", plan.step(*id).key)).collect();
-                let mut text = joined("has work that the plan did not show", ": ", &change(now, then));
+                let mut text = joined("found work that was not in the plan", ": ", &change(now, then));
                 if !names.is_empty() {
                     text.push_str(&format!("; kup first runs {}", one_line(&names.join(", "))));
                 }
@@ -142,14 +142,14 @@ impl Text {
             }
             Event::StepWaiting { step, reason, .. } => self.waiting(&out, *step, reason),
             Event::StepSlow { step, until, .. } => {
-                let text = format!("fails in {}, unless it ends before", took(until.saturating_sub(at)));
+                let text = format!("times out in {}", took(until.saturating_sub(at)));
                 out.of_step(*step, (YELLOW, "…"), &painted(YELLOW, &format!("slow: {text}")), "slow", &text)
             }
             Event::AttemptFailed { step, attempt, failure, until } => {
                 let message = one_line(&failure.message);
                 let left = took(until.saturating_sub(at));
-                let row = format!("attempt {attempt} failed: {message}; again in {left}");
-                let text = format!("{} (attempt {attempt}, again in {left})", reason(failure));
+                let row = format!("attempt {attempt} failed: {message}; retrying in {left}");
+                let text = format!("{} (attempt {attempt}, retrying in {left})", reason(failure));
                 out.of_step(*step, (YELLOW, "!"), &painted(YELLOW, &row), "retries", &text)
             }
             Event::StepDone { step, changed, .. } => self.done(&out, *step, *changed),
@@ -159,14 +159,12 @@ impl Text {
             Event::DrainGaveWay { step, to, .. } => {
                 let other = one_line(plan.step(*to).node.as_deref().unwrap_or_default());
                 let text = format!(
-                    "this drain and that of {other} wait for each other, so kup uncordons this node, and drains it after {other}"
+                    "deadlocked with the drain of {other}; uncordoning this node to drain it after {other}"
                 );
                 out.of_step(*step, (YELLOW, "…"), &painted(YELLOW, &text), "gives-way", &text)
             }
 
-            Event::UndoStarted { step, .. } => {
-                out.of_step(*step, (YELLOW, "↩"), "is being undone", "undo", "")
-            }
+            Event::UndoStarted { step, .. } => out.of_step(*step, (YELLOW, "↩"), "undoing", "undo", ""),
             Event::UndoRetried { step, failure, .. } => {
                 let row = format!("undo: {}", one_line(&failure.message));
                 out.of_step(*step, (YELLOW, "!"), &row, "undo-retries", &reason(failure))
@@ -189,14 +187,14 @@ impl Text {
                 out.of_step(*step, (YELLOW, "-"), &row, "skipped", &format!("by {said}"))
             }
             Event::RetryAsked { step, by, why } => {
-                let said = format!("asked by {}", one_line(&said_by(by, why)));
-                out.of_step(*step, (YELLOW, "!"), &format!("tried again, {said}"), "retry", &said)
+                let said = format!("requested by {}", one_line(&said_by(by, why)));
+                out.of_step(*step, (YELLOW, "!"), &format!("retrying, {said}"), "retry", &said)
             }
             Event::NodeLeftOut { node, by, why } if self.is_log => {
                 out.line(&one_line(node), "left-out", &one_line(&format!("by {}", said_by(by, why))))
             }
             Event::NodeLeftOut { node, by, why } => {
-                painted(YELLOW, &printable(&format!("{node} is left out: {}", said_by(by, why))))
+                painted(YELLOW, &printable(&format!("{node} is excluded: {}", said_by(by, why))))
             }
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
                 let title = format!("{finding} accepted by {by}: {why}");
@@ -208,10 +206,10 @@ impl Text {
             }
             Event::RunAborted { by, why } => {
                 let said = format!("by {by}: {why}");
-                out.new_part(RED, &format!("ended for good {said}"), "aborted", &said)
+                out.new_part(RED, &format!("aborted {said}"), "aborted", &said)
             }
             Event::LockTaken { by, from, why } => {
-                let title = format!("the lock of {from} was taken by {by}: {why}");
+                let title = format!("the lock held by {from} was taken over by {by}: {why}");
                 out.of_run(YELLOW, &title, "takeover", &format!("by {by} from {from}: {why}"))
             }
 
@@ -222,20 +220,20 @@ impl Text {
                 out.of_run(YELLOW, &title, "joined", &names)
             }
             Event::WorkUndone { step, now } => {
-                let text = joined("is not done any more, so kup repeats it", ": ", &one_line(now));
+                let text = joined("is no longer in effect, so kup repeats it", ": ", &one_line(now));
                 out.of_step(*step, (YELLOW, "!"), &painted(YELLOW, &text), "again", &text)
             }
             Event::DoneByHand { scope } => {
                 let node = plan.node_of(*scope).unwrap_or_default();
-                let text = one_line(&format!("{node} is upgraded already, so kup does not drain it"));
+                let text = one_line(&format!("{node} is already upgraded, so kup skips its drain"));
                 out.of_run(YELLOW, &text, "found", &text)
             }
             Event::NodePostponed { node } => {
-                let text = one_line(&format!("{node} does not answer, so it comes last"));
+                let text = one_line(&format!("{node} is unreachable, so it goes last"));
                 out.of_run(YELLOW, &text, "postponed", &text)
             }
             Event::NodeCordoned { node, why } => {
-                let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
+                let text = one_line(&format!("cordoned {node} to keep new pods off it: {why}"));
                 out.of_run(YELLOW, &text, "cordoned", &text)
             }
             Event::CommandSent(_) if !self.has_commands => String::new(),
@@ -250,7 +248,7 @@ impl Text {
                     lines.push(out.entry(
                         &tested.node,
                         (CYAN, "»"),
-                        &format!("differs now: {difference}"),
+                        &format!("changed: {difference}"),
                         "differs",
                         &difference,
                     ));
@@ -267,18 +265,24 @@ impl Text {
                 out.of_run(YELLOW, &text, "warning", &text)
             }
             Event::ServersLost { nodes } => {
-                let text = one_line(&format!("no answer from {}", nodes.join(", ")));
+                let text = one_line(&format!("no response from {}", nodes.join(", ")));
                 out.of_run(RED, &text, "lost", &text)
             }
 
             // Windows, approvals and hooks.
             Event::WindowAwaited { gate, window, opens } => {
-                let text = one_line(&format!("for the window {window}, which opens {opens}"));
-                out.of_gate(*gate, (YELLOW, "…"), &painted(YELLOW, &format!("waits {text}")), "waits", &text)
+                let text = one_line(&format!("for the maintenance window {window}, which opens {opens}"));
+                out.of_gate(
+                    *gate,
+                    (YELLOW, "…"),
+                    &painted(YELLOW, &format!("waiting {text}")),
+                    "waits",
+                    &text,
+                )
             }
             Event::ApprovalAsked { gate, question } => {
                 let question = one_line(question);
-                let row = painted(YELLOW, &format!("asks: {question}"));
+                let row = painted(YELLOW, &format!("needs approval: {question}"));
                 out.of_gate(*gate, (YELLOW, "?"), &row, "asks", &question)
             }
             Event::ApprovalGiven { gate, by, when, why } => {
@@ -296,17 +300,19 @@ impl Text {
                 out.of_gate(*gate, (RED, "✗"), &format!("refused {said}"), "refused", &said)
             }
             Event::HookWaiting { fired, reason } => {
-                out.of_hook(fired, (YELLOW, "…"), "waits: ", "hook-waits", reason)
+                out.of_hook(fired, (YELLOW, "…"), "waiting: ", "hook-waits", reason)
             }
             Event::HookEnded { fired, end } => match end {
                 HookEnd::Passed(text) => out.of_hook(fired, (DIM, "»"), "", "hook", text),
-                HookEnd::Stopped(text) => out.of_hook(fired, (RED, "✗"), "says stop: ", "hook-stops", text),
+                HookEnd::Stopped(text) => {
+                    out.of_hook(fired, (RED, "✗"), "stopped the run: ", "hook-stops", text)
+                }
                 HookEnd::Failed(text) => out.of_hook(fired, (YELLOW, "!"), "", "hook-failed", text),
             },
 
             // The summary has the workloads, and the time that was not measured.
             Event::Measured(Measured { of, state: Reading::Failed, .. }) => {
-                let text = format!("{of} does not answer");
+                let text = format!("{of} is not responding");
                 out.entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
             }
             Event::Measured(_) | Event::ApplicationsNoted(_) | Event::ClusterChecked(_) => String::new(),
@@ -316,17 +322,17 @@ impl Text {
                 out.new_part(YELLOW, &format!("paused: {reason}"), "paused", reason)
             }
             Event::RollbackStarted { by, why } => {
-                let said = format!("asked by {}", said_by(by, why));
+                let said = format!("requested by {}", said_by(by, why));
                 let title = format!("rolling back, {}", one_line(&said));
                 out.new_part(YELLOW, &title, "rollback", &said)
             }
             Event::NodeRollbackStarted { node, by, why, .. } => {
-                let said = format!("asked by {}", said_by(by, why));
+                let said = format!("requested by {}", said_by(by, why));
                 let title = one_line(&format!("rolling back {node}, {said}"));
                 out.new_part(YELLOW, &title, "rollback", &format!("of {node}, {said}"))
             }
             Event::StepRollbackStarted { step, by, why } => {
-                let said = format!("`{}`, asked by {}", plan.step(*step).short_text(), said_by(by, why));
+                let said = format!("`{}`, requested by {}", plan.step(*step).short_text(), said_by(by, why));
                 out.new_part(
                     YELLOW,
                     &one_line(&format!("rolling back {said}")),
@@ -337,9 +343,8 @@ impl Text {
             // The pause that follows has the result.
             Event::NodeRollbackEnded { .. } => String::new(),
             Event::Stopping { by, why, .. } => {
-                let said = format!("asked by {}", said_by(by, why));
-                let title =
-                    format!("stopping: running steps finish, and no new ones start, {}", one_line(&said));
+                let said = format!("requested by {}", said_by(by, why));
+                let title = format!("stopping once the running steps finish, {}", one_line(&said));
                 out.of_run(YELLOW, &title, "stopping", &said)
             }
             // At a terminal, the command prints the outcome itself.
@@ -360,7 +365,7 @@ impl Text {
         let color = if is_routine { DIM } else { YELLOW };
 
         let reason = one_line(reason);
-        let row = painted(color, &format!("waits {}: {reason}", took(waited)));
+        let row = painted(color, &format!("waiting {}: {reason}", took(waited)));
         out.of_step(step, (color, "…"), &row, "waits", &reason)
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn traffic_warnings(saved: &RunRecord) -> Vec<String> {
 
     if lines.len() > MOST_NODES {
         let more = lines.split_off(MOST_NODES - 1).len();
-        lines.push(format!("{RED}So can {more} more failed nodes.{RESET}"));
+        lines.push(format!("{RED}The same applies to {more} more failed nodes.{RESET}"));
     }
     lines
 }

@@ -45,7 +45,7 @@ fn row(out: &mut String, history: &History, axis: &Axis, name: &str) {
             Reading::Ok if is_workload => continue,
             Reading::Ok => ("measured", "measured".to_string()),
             Reading::Failed => ("outage", "failed".to_string()),
-            Reading::Low { ready: 0, .. } => ("outage", "no ready pod".to_string()),
+            Reading::Low { ready: 0, .. } => ("outage", "no ready pods".to_string()),
             Reading::Low { ready, before } | Reading::Short { ready, before } => {
                 ("few-pods", format!("{ready} of {before} pods ready"))
             }
@@ -67,7 +67,7 @@ pub(super) fn legend(history: &History) -> &'static str {
     }
     concat!(
         "<span><i class=\"measured\"></i>measured</span><span><i class=\"outage\"></i>outage</span>",
-        "<span><i class=\"few-pods\"></i>too few ready pods</span>",
+        "<span><i class=\"few-pods\"></i>degraded</span>",
     )
 }
 
@@ -76,8 +76,8 @@ pub(super) fn totals(out: &mut String, plan: &Plan, history: &History) {
     let rows = HarmLine::of(plan, &history.summary, usize::MAX).map(|harm| harm.rows()).unwrap_or_default();
     table(
         out,
-        "Harm",
-        &["of", "measured"],
+        "Availability",
+        &["target", "result"],
         rows.iter().map(|(name, text)| vec![line(name), line(text)]).collect(),
     );
 }

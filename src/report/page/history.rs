@@ -59,7 +59,7 @@ impl History {
                 open_pause = Some(Pause { from: at, to: None, why: why.to_string() });
             } else if let Event::RunResumed { .. } = event {
                 // Without an open pause, the last process has ended without recording it.
-                let why = "kup ended unexpectedly, at this time or later".to_string();
+                let why = "kup exited unexpectedly at or after this time".to_string();
                 let pause = open_pause.take().unwrap_or(Pause { from: last_work, to: None, why });
                 pauses.push(Pause { to: Some(at), ..pause });
                 last_work = at;

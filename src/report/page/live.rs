@@ -35,7 +35,7 @@ impl Live {
 
         let _ = writeln!(
             out,
-            "<p class=\"lost\" hidden>This page may be old, because kup does not answer. Serve it again: \
+            "<p class=\"lost\" hidden>This page may be out of date because kup is not responding. Restart the server: \
              <code>{}</code></p>\n<div class=\"progress\"><i style=\"width:{}%\"></i></div>\n\
              <p>{nodes}{done} of {} done{skipped}{left}</p>",
             text(&run.saved.command("watch --web")),
@@ -71,13 +71,13 @@ fn under_way(out: &mut String, run: &Snapshot<'_>) {
         return;
     }
 
-    out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
+    out.push_str("<section>\n<h2>In progress</h2>\n<ul>\n");
     for (id, since) in active.iter().take(SHOWN) {
         let step = run.saved.plan().step(*id);
         let time = took(run.now.saturating_sub(*since));
         let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
         let name = line(&format!("{node}{}", step.text));
-        let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");
+        let _ = writeln!(out, "<li>{name} <span class=\"hint\">for {time}</span></li>");
     }
     if active.len() > SHOWN {
         let _ = writeln!(out, "<li>and {} more</li>", active.len() - SHOWN);

@@ -139,7 +139,7 @@ fn state(
     }
     alternatives(out, snapshot.saved, next);
     if next.is_empty() && live.is_some() && snapshot.alive {
-        out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
+        out.push_str("<p class=\"next\">next: no action needed; the run is in progress</p>\n");
     }
     out.push_str("</section>\n");
 }
@@ -186,7 +186,9 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     let times = match (history.period(), saved.is_simulated()) {
         (Some(period), true) => format!("{period}, in simulated time"),
         (Some(period), false) => period,
-        (None, _) => "count from the start, without pauses, because an older kup began this run".to_string(),
+        (None, _) => {
+            "relative to the start and excluding pauses, because an older kup started this run".to_string()
+        }
     };
     let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
     let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
@@ -194,12 +196,12 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     let [chosen, defaults] = [false, true].map(|are_defaults| parameters(plan, are_defaults));
     let rows = [
         ("run", header.run.clone()),
-        ("begun", format!("{} by {} on {}", header.started, header.user, header.host)),
+        ("started", format!("{} by {} on {}", header.started, header.user, header.host)),
         ("times", times),
-        ("took", snapshot.time_spent().text()),
+        ("duration", snapshot.time_spent().text()),
         ("steps", format!("{} in the plan: {}", plan.steps.len(), tally(saved))),
         ("parameters", chosen),
-        ("left out", saved.left_out().join(", ")),
+        ("excluded", saved.left_out().join(", ")),
         ("accepted", accepted.collect::<Vec<_>>().join("; ")),
         ("allowed", allowed.collect::<Vec<_>>().join("; ")),
     ];
@@ -220,9 +222,9 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
 /// Counts the steps by their result.
 fn tally(saved: &RunRecord) -> String {
     let kinds: [(&[StepResult], &str); 5] = [
-        (&[StepResult::Changed], "changed something"),
-        (&[StepResult::Unchanged], "found it done, or only looked"),
-        (&[StepResult::Skipped], "not needed or left out"),
+        (&[StepResult::Changed], "changed"),
+        (&[StepResult::Unchanged], "unchanged or read-only"),
+        (&[StepResult::Skipped], "not needed or excluded"),
         (&[StepResult::Failed, StepResult::NotUndone], "failed"),
         (&[StepResult::Undone], "undone"),
     ];
@@ -320,7 +322,7 @@ fn legend(out: &mut String, history: &History, axis: &Axis) {
     out.extend(include_str!("legend.html").lines());
     out.push_str(harm::legend(history));
     if axis.short().next().is_some() {
-        out.push_str("<span><i class=\"quiet\"></i>a long time without a change, drawn short</span>");
+        out.push_str("<span><i class=\"quiet\"></i>idle period (shortened)</span>");
     }
     out.push_str("</p>\n");
 }
@@ -330,7 +332,7 @@ fn background(out: &mut String, history: &History, axis: &Axis) {
     for (from, to) in axis.short() {
         let place = axis.style(from, to, 2);
         let time = took(to - from);
-        let _ = write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"{time} without a change\"></i>");
+        let _ = write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"idle for {time}\"></i>");
     }
     for Pause { from, to, .. } in &history.pauses {
         let place = axis.style(*from, to.unwrap_or(history.summary.end), 2);
@@ -343,7 +345,7 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, histor
     let (class, what) = match period.activity {
         Activity::Running if step.failed => ("failed", String::new()),
         Activity::Running => (result(step).0, String::new()),
-        Activity::Waiting => ("waits", format!(" waits: {}", period.reason)),
+        Activity::Waiting => ("waits", format!(" waiting: {}", period.reason)),
         Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
         Activity::Undoing => ("takes-back", " is being undone".to_string()),
     };
@@ -358,7 +360,7 @@ fn result(step: &StepSummary) -> (&'static str, &'static str) {
         StepResult::Unchanged => ("looked", "ok"),
         StepResult::Failed => ("failed", "failed"),
         StepResult::NotUndone => ("failed", "not undone"),
-        StepResult::Active => ("under-way", "under way"),
+        StepResult::Active => ("under-way", "in progress"),
         StepResult::Skipped => ("skipped", "skipped"),
         StepResult::Undone if step.failed => ("undone", "failed, undone"),
         StepResult::Undone => ("undone", "undone"),
@@ -408,7 +410,7 @@ fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(
             if step.attempts > 1 { step.attempts.to_string() } else { String::new() },
         ]);
     }
-    table(out, "Steps", &["at", "node", "step", "result", "what", "took", "waited", "attempts"], rows);
+    table(out, "Steps", &["at", "node", "step", "result", "details", "took", "waited", "attempts"], rows);
 }
 
 fn waits(out: &mut String, plan: &Plan, history: &History) {
@@ -426,11 +428,11 @@ fn waits(out: &mut String, plan: &Plan, history: &History) {
 fn pauses(out: &mut String, history: &History) {
     let mut rows = Vec::new();
     for pause in &history.pauses {
-        let until = pause.to.map_or("open end".to_string(), |to| history.clock(to));
+        let until = pause.to.map_or("ongoing".to_string(), |to| history.clock(to));
         let length = history.length(pause).map(took).unwrap_or_default();
         rows.push(vec![history.clock(pause.from), until, length, line(&pause.why)]);
     }
-    table(out, "Pauses", &["from", "until", "for", "why"], rows);
+    table(out, "Pauses", &["from", "until", "for", "reason"], rows);
 }
 
 fn failures(out: &mut String, plan: &Plan, history: &History) {
@@ -438,22 +440,22 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
     for (id, failed) in history.summary.failed_attempts() {
         let which = match failed.attempt {
             Attempt::Retried(attempt) => format!("attempt {attempt}"),
-            Attempt::Last(attempt) => format!("attempt {attempt}, the last"),
-            Attempt::UndoRetried(attempt) => format!("attempt {attempt} to undo it"),
-            Attempt::LastUndo => "the last attempt to undo it".to_string(),
+            Attempt::Last(attempt) => format!("attempt {attempt} (final)"),
+            Attempt::UndoRetried(attempt) => format!("undo attempt {attempt}"),
+            Attempt::LastUndo => "final undo attempt".to_string(),
         };
         let name = line(&plan.step(id).text);
         let message = line(&chain(&failed.failure));
         rows.push(vec![history.clock(failed.at), node(plan, id), name, which, message]);
     }
-    table(out, "Failures", &["at", "node", "step", "which", "why"], rows);
+    table(out, "Failures", &["at", "node", "step", "attempt", "error"], rows);
 }
 
 /// Lists what the tests of nodes have found to be different after the changes.
 fn differences(out: &mut String, history: &History) {
     let all = history.summary.differences.iter();
     let rows = all.map(|(difference, node)| vec![line(node), line(difference)]).collect();
-    table(out, "Differences on nodes", &["first node", "after its change"], rows);
+    table(out, "Differences on nodes", &["first seen on", "difference"], rows);
 }
 
 /// Lists each command that may have changed a host, and each write to the API. The list is long, so it is folded.
@@ -482,7 +484,7 @@ fn decisions(out: &mut String, history: &History) {
             rows.push(vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]);
         }
     }
-    table(out, "Decisions", &["at", "what", "about", "by", "why"], rows);
+    table(out, "Decisions", &["at", "action", "subject", "by", "reason"], rows);
 }
 
 /// Returns the log of the run, escaped for HTML.

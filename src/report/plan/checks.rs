@@ -33,7 +33,7 @@ impl PlanView<'_> {
         let blockers: IndexSet<String> =
             self.verdict.blockers.iter().map(|why| one_line(&why.about)).collect();
         if depth >= Depth::Details && !blockers.is_empty() {
-            let text = format!("blocked by {}; the details follow", Vec::from_iter(blockers).join(", "));
+            let text = format!("blocked by {}; see below", Vec::from_iter(blockers).join(", "));
             section.lines.push(Line::Text(self.mark(RED, "✗"), text));
             for entry in self.verdict.blockers.iter().flat_map(|blocker| &blocker.entries) {
                 section.lines.push(Line::Text("    ".to_string(), one_line(&entry.line())));
@@ -46,7 +46,7 @@ impl PlanView<'_> {
             if !warning.fix.is_empty() && warnings.get(at + 1).is_none_or(|next| next.fix != warning.fix) {
                 section.lines.push(Line::Text(
                     "  ".to_string(),
-                    format!("{CYAN}to do{RESET}: {}", one_line(&warning.fix)),
+                    format!("{CYAN}fix{RESET}: {}", one_line(&warning.fix)),
                 ));
             }
         }

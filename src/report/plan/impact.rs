@@ -18,7 +18,7 @@ use stdlib::drain_forecast::{Decision, Impact, LossKind, Provider, Replacement};
 use crate::report::table::table;
 
 /// The headings for [`row`].
-pub(super) const COLUMNS: [&str; 4] = ["application", "fewest ready pods", "in total for", "first at"];
+pub(super) const COLUMNS: [&str; 4] = ["workload", "min ready pods", "total time", "first at"];
 
 /// Describes the impact on an application.
 pub(super) fn row(impact: &Impact) -> [String; 4] {
@@ -47,7 +47,7 @@ pub(super) fn rows(all: &[Impact]) -> Vec<[String; 4]> {
 pub(super) fn chosen_losses(planned: &Planned) -> Vec<String> {
     let mut losses = planned.drains.losses.with(Decision::Allowed);
     losses.retain(|loss| loss.is_chosen_in(&planned.plan));
-    losses.iter().map(|loss| format!("loss of data in {}: {}", loss.application, loss.details())).collect()
+    losses.iter().map(|loss| format!("data loss in {}: {}", loss.application, loss.details())).collect()
 }
 
 /// Returns a table of the applications that suffer most.
@@ -62,10 +62,7 @@ pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
     if !more.is_empty() {
         let down = more.iter().filter(|app| app.at_worst == 0).count();
         let down = if down == 0 { "none".to_string() } else { down.to_string() };
-        lines.push(format!(
-            "{}, {down} of them down; the plan has all",
-            count(more.len(), "more application")
-        ));
+        lines.push(format!("{}, {down} of them down; see the plan", count(more.len(), "more workload")));
     }
     lines
 }
@@ -94,7 +91,7 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
     let Planned { plan, session, drains, .. } = planned;
     let mut all = Vec::new();
     if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
-        all.push(Headline::harm("all writes to etcd since the snapshot are lost".into(), Vec::new()));
+        all.push(Headline::harm("all writes to etcd since the snapshot will be lost".into(), Vec::new()));
     }
 
     // Without a forecast of the drains, kup cannot name applications, and only describes the interruptions.
@@ -105,10 +102,10 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
         all.extend(of_emptydirs(planned));
         all.extend(of_bare_pods(planned));
         if stops_the_api(planned) {
-            all.push(Headline::harm("the API does not answer while its server restarts".into(), Vec::new()));
+            all.push(Headline::harm("the API will be down while the API server restarts".into(), Vec::new()));
         }
         if !drains.surged.is_empty() {
-            let text = format!("{} a second pod for a moment", applications(drains.surged.len(), "get"));
+            let text = format!("{} will briefly run a second pod", count(drains.surged.len(), "workload"));
             all.push(Headline { names: drains.surged.clone(), ..Headline::remark(text) });
         }
         all.extend(drains.replacement.iter().flat_map(of_provider).map(Headline::remark));
@@ -117,10 +114,10 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
     }
 
     if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Command) {
-        all.push(Headline::remark("kup cannot foresee what your own commands do".into()));
+        all.push(Headline::remark("the impact of your own commands is unknown".into()));
     }
     if all.is_empty() {
-        all.push(Headline::remark("kup knows of no interruption".into()));
+        all.push(Headline::remark("no disruption expected".into()));
     }
     all
 }
@@ -129,16 +126,17 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
 fn of_provider(replacement: &Replacement) -> Vec<String> {
     let name = replacement.provider.map_or("the provider", |provider| provider.name);
     let nodes = count(replacement.nodes().count(), "node");
-    let mut lines = vec![format!("{name} replaces {nodes}; inside a group, only disruption budgets protect")];
+    let mut lines =
+        vec![format!("{name} replaces {nodes}; within a node group, only PDBs protect workloads")];
 
     if let Some(Provider { patience, deletes_pods, .. }) = replacement.provider {
-        let result = if deletes_pods { "deletes its pods" } else { "gives up, and the run pauses" };
-        lines.push(format!("if a budget blocks a drain for {}, {name} {result}", rounded(patience)));
+        let result = if deletes_pods { "deletes its pods" } else { "gives up and the run pauses" };
+        lines.push(format!("if a PDB blocks a drain for {}, {name} {result}", rounded(patience)));
     }
     lines.push(if replacement.waits_between_groups {
-        "the next group begins when the applications have recovered".to_string()
+        "the next group starts once workloads have recovered".to_string()
     } else {
-        "the next group does not wait for the applications".to_string()
+        "the next group does not wait for workloads to recover".to_string()
     });
     lines
 }
@@ -155,26 +153,30 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
 
     let mut lines = Vec::new();
     if !lasting.is_empty() {
-        let text = format!("{} pods even after the run", applications(lasting.len(), "lack"));
+        let text = format!("{} will stay degraded after the run", count(lasting.len(), "workload"));
         lines.push(Headline::harm(text, names_of(&lasting)));
     }
     if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
-        let text = format!("{} for up to {}", applications(stopped.len(), "stop"), rounded(longest.max(1)));
+        let text = format!(
+            "{} will be down for up to {}",
+            count(stopped.len(), "workload"),
+            rounded(longest.max(1))
+        );
         lines.push(Headline::harm(text, names_of(&stopped)));
     }
     if !unlucky.is_empty() {
-        let text = format!("{} can stop with bad luck", count(unlucky.len(), "application"));
+        let text = format!("{} may go down in the worst case", count(unlucky.len(), "workload"));
         lines.push(Headline::harm(text, names_of(&unlucky)));
     }
 
     let is_harmless = lines.is_empty();
     let text = match (is_harmless, weakened.len()) {
-        (true, 0) => "no application stops".to_string(),
-        (true, 1) => "no application stops; 1 runs with fewer pods for a while".to_string(),
-        (true, some) => format!("no application stops; {some} run with fewer pods for a while"),
+        (true, 0) => "no workload downtime".to_string(),
+        (true, 1) => "no workload downtime; 1 will be temporarily degraded".to_string(),
+        (true, some) => format!("no workload downtime; {some} will be temporarily degraded"),
         (false, 0) => return lines,
-        (false, 1) => "1 other runs with fewer pods for a while".to_string(),
-        (false, some) => format!("{some} others run with fewer pods for a while"),
+        (false, 1) => "1 other will be temporarily degraded".to_string(),
+        (false, some) => format!("{some} others will be temporarily degraded"),
     };
     lines.push(Headline::remark(text));
     lines
@@ -194,7 +196,7 @@ fn of_emptydirs(planned: &Planned) -> Option<Headline> {
     }
 
     deleted.sort_by_key(|loss| !loss.stands_out());
-    let text = format!("{} emptyDir data", applications(deleted.len(), "lose"));
+    let text = format!("{} will lose emptyDir data", count(deleted.len(), "workload"));
     Some(Headline::harm(text, deleted.iter().map(|loss| loss.application.clone()).collect()))
 }
 
@@ -204,12 +206,7 @@ fn of_bare_pods(planned: &Planned) -> Option<Headline> {
     deleted.retain(|loss| loss.kind == LossKind::BarePod && loss.is_chosen_in(&planned.plan));
     let names: Vec<String> = deleted.iter().map(|loss| loss.application.clone()).collect();
     (!names.is_empty())
-        .then(|| Headline::harm("pods without a controller do not come back".to_string(), names))
-}
-
-/// Begins a sentence: `1 application stops`, `2 applications stop`.
-fn applications(number: usize, verb: &str) -> String {
-    format!("{} {verb}{}", count(number, "application"), if number == 1 { "s" } else { "" })
+        .then(|| Headline::harm("pods without a controller will not be recreated".to_string(), names))
 }
 
 /// Returns the open point for applications that stop because they have only one pod.
@@ -220,11 +217,14 @@ pub(super) fn single_replicas(planned: &Planned) -> Option<Reason> {
         return None;
     }
 
-    let mut fix = "tell the owners, or add a replica".to_string();
+    let mut fix = "notify the owners or add a replica".to_string();
     if planned.plan.params.get("surge") == Some(&Value::Bool(false)) && planned.drains.replacement.is_none() {
         fix += ". For a Deployment, `--set surge=true` starts the new pod first";
     }
-    Some(Reason::new(Topic::Outage, first_of(&names), "down while the only pod moves").with_fix(fix))
+    Some(
+        Reason::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
+            .with_fix(fix),
+    )
 }
 
 /// Returns whether the API does not answer at some time.
@@ -258,7 +258,7 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
 
     let mut found = Vec::new();
     if !drains.surged.is_empty() {
-        found.push(format!("two pods run for a moment instead of one in {}", drains.surged.join(", ")));
+        found.push(format!("a second pod runs briefly in {}", drains.surged.join(", ")));
     }
     if !drains.starting.is_empty() {
         let starting = first_of(&drains.starting);
@@ -276,20 +276,20 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         nodes_with_step(plan, |step, node| !empty.contains(node) && ensures(step, Name::Drained, node));
     if !drained.is_empty() {
         let again = where_pods_start(inventory);
-        found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));
+        found.push(format!("pods on {} are evicted and rescheduled {again}", name_or_count(&drained)));
     }
     found.extend(unsafe_moves(plan, inventory));
 
     let servers = restarted_servers(planned);
     if !servers.is_empty() {
         let outage = outage_of_api(inventory);
-        found.push(format!("the API server on {} may stop and start again{outage}", name_or_count(&servers)));
+        found.push(format!("the API server on {} may restart{outage}", name_or_count(&servers)));
     }
 
     let steps = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let verbs: IndexSet<&str> = steps.map(|step| step.action.as_str()).collect();
     if !verbs.is_empty() {
-        found.push(format!("steps for the whole cluster: {}", Vec::from_iter(verbs).join(", ")));
+        found.push(format!("cluster-wide steps: {}", Vec::from_iter(verbs).join(", ")));
     }
     found.extend(changed_settings(plan));
     found
@@ -300,7 +300,7 @@ fn unsafe_moves(plan: &Plan, inventory: &Inventory) -> Vec<String> {
     let mut found = Vec::new();
     if all_workers_leave(plan, inventory) {
         found.push(
-            "all workers that can take pods are deleted; before the last one, kup waits for a new worker"
+            "all schedulable workers are deleted; kup waits for a new worker before deleting the last one"
                 .to_string(),
         );
     }
@@ -354,7 +354,7 @@ fn where_pods_start(inventory: &Inventory) -> &'static str {
     // A node that the user has left out still takes pods.
     let members = inventory.nodes.values().filter(|node| !node.outside_cluster).count();
     match members + inventory.excluded.len() {
-        1 => "when it is uncordoned, because there is no other node",
+        1 => "once it is uncordoned, because there is no other node",
         _ => "on other nodes",
     }
 }
@@ -362,13 +362,13 @@ fn where_pods_start(inventory: &Inventory) -> &'static str {
 /// Returns the end of a sentence that says why the API is down while one server restarts. It is empty if the API stays up.
 fn outage_of_api(inventory: &Inventory) -> &'static str {
     if inventory.nodes.values().filter(|node| node.control_plane).count() == 1 {
-        return "; meanwhile the API does not answer, because there is no other one";
+        return "; it is the only one, so the API will be down during the restart";
     }
 
     let members: Vec<_> = inventory.nodes.values().filter(|node| node.etcd).collect();
     let has_two_members = inventory.excluded.is_empty() && members.len() == 2;
     if has_two_members && members.iter().any(|node| node.control_plane) {
-        return "; meanwhile the API does not answer, because etcd needs both of its two members";
+        return "; a two-member etcd cluster loses quorum, so the API will be down during the restart";
     }
     ""
 }

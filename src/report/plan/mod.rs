@@ -102,7 +102,7 @@ impl PlanView<'_> {
         lines.extend(plan.accepted.iter().map(accepted));
 
         if !inventory.excluded.is_empty() {
-            lines.push(format!("left out: {}", inventory.excluded.join(", ")));
+            lines.push(format!("excluded: {}", inventory.excluded.join(", ")));
         }
         if !inventory.only.is_empty() {
             lines.push(format!("only for {}", inventory.only.join(", ")));
@@ -132,7 +132,7 @@ impl PlanView<'_> {
 
         let done = plan.steps.iter().filter(|step| step.was_done()).count();
         if done > 0 {
-            text += &format!(", {done} done already");
+            text += &format!(", {done} already done");
         }
         let passed = self.passed_checks();
         if passed > 0 {
@@ -171,6 +171,6 @@ pub(crate) fn nothing(planned: &Planned) -> &'static str {
     if planned.plan.steps.is_empty() {
         "nothing to do: the plan has no steps"
     } else {
-        "nothing to change: the work of each step is done or not needed"
+        "nothing to change: every step is already done or not needed"
     }
 }

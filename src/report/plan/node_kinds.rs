@@ -107,7 +107,7 @@ pub(super) fn kind_of(node: &Node) -> &'static str {
         Node { etcd: true, .. } => "etcd hosts",
         Node { outside_cluster: true, .. } => "hosts",
         Node { windows: true, .. } => "Windows workers",
-        Node { gpu: 1.., .. } => "workers with GPUs",
+        Node { gpu: 1.., .. } => "GPU workers",
         Node { .. } => "workers",
     }
 }
@@ -239,7 +239,7 @@ impl<'p> Collected<'p> {
         let start = if is_later { "after the others, " } else { "" };
         let mut text = format!("order: {start}{}", parts.join(", then "));
         if let Some(question) = each.questions.first() {
-            text += &format!("; asks `{}` before each lane: yes goes last", question.task);
+            text += &format!("; asks `{}` before each node; nodes that answer yes go last", question.task);
         }
         Some(text)
     }

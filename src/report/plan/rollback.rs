@@ -22,7 +22,7 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
     let mut ids: Vec<_> = plan.ids().filter(|id| scheduler.can_undo(*id)).collect();
     ids.reverse();
     if ids.is_empty() {
-        return "The run has no step to undo.".to_string();
+        return "The run has no steps to undo.".to_string();
     }
 
     // Collect the steps of each node, and then the nodes that have the same steps.
@@ -48,5 +48,5 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
     if others > 0 {
         rows.push([count(others, "more node"), String::new()]);
     }
-    format!("The rollback undoes {}:\n\n{}", count(ids.len(), "step"), layout.table("  ", &rows, 1))
+    format!("The rollback will undo {}:\n\n{}", count(ids.len(), "step"), layout.table("  ", &rows, 1))
 }

@@ -25,7 +25,7 @@ const WIDEST_NAMES: usize = 30;
 const OTHER_COLUMNS: usize = 15;
 
 /// The exception to "one at a time".
-const OVERLAP: &str = "a worker may begin while stateless pods start (disable: `turn_off=overlap`)";
+const OVERLAP: &str = "workers may overlap while stateless pods start (disable: `turn_off=overlap`)";
 
 /// The changes of a stage, or of one version in a stage that has several.
 #[derive(Default)]

@@ -96,8 +96,7 @@ impl<'p> CommandLines<'p> {
         }
         let others = rehearsed.by_step.others.iter().map(|sent| line(sent, None));
 
-        let mut text = "commands: `$` runs on the node above it, unless it names another place. The commands come from a rehearsal, \
-                        so addresses, files and package versions can differ on the real nodes\n"
+        let mut text = "commands: `$` runs on the node above it, unless another host is shown. The commands come from a rehearsal, so addresses, files and package versions may differ on the real nodes\n"
             .to_string();
         for (title, commands) in [
             ("bookkeeping: the steps also manage kup's own files and transient units", bookkeeping),

@@ -61,7 +61,11 @@ impl PlanView<'_> {
             let mut last = stdlib::tables::Tables::in_use().notes();
             last.push(
                 self.counts()
-                    + if depth == Depth::Steps { "" } else { "; `--steps` shows each step and each command" },
+                    + if depth == Depth::Steps {
+                        ""
+                    } else {
+                        "; use `--steps` to list every step and command"
+                    },
             );
             blocks.push(self.layout.line(&operations::printable(&last.join("\n"))));
         }
@@ -182,7 +186,8 @@ impl PlanView<'_> {
 
         let mut section = Section::new("Extras", "extras", format!("kup {}", one_line(&steps.join(", "))));
         if depth >= Depth::Details {
-            let text = "the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them";
+            let text =
+                "these steps are not part of the upstream procedure; see `kup doc control-plane-steps`";
             section.lines.push(Line::of(text));
         }
         section
@@ -236,15 +241,17 @@ impl PlanView<'_> {
         if !first.loses.is_empty() {
             head += &format!("; {}", first.loses);
         }
-        let mut section = Section::new("Way back", "way back", one_line(&head));
+        let mut section = Section::new("Rollback", "rollback", one_line(&head));
 
         if depth < Depth::Details {
             if !later.iter().any(|phase| phase.command.is_some()) {
                 section.lines.extend(
-                    later.last().map(|last| Line::of(&format!("after that, there is none: {}", last.loses))),
+                    later.last().map(|last| {
+                        Line::of(&format!("after that, rollback is not possible: {}", last.loses))
+                    }),
                 );
             } else {
-                section.lines.push(Line::of("after that, see `kup doc way-back`"));
+                section.lines.push(Line::of("after that, see `kup doc roll-back`"));
             }
             return section;
         }
@@ -260,14 +267,14 @@ impl PlanView<'_> {
             {
                 Some(command) if phase.is_new_run || phase.loses.is_empty() => format!("{when}: {command}"),
                 Some(command) => format!("{when}: {command}; {}", phase.loses),
-                None => format!("{when}: no way back: {}", phase.loses),
+                None => format!("{when}: rollback is not possible: {}", phase.loses),
             }));
         }
         if self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run) {
-            section.lines.push(Line::of(&format!("{RUN} is the ID of the run")));
+            section.lines.push(Line::of(&format!("{RUN} is the run ID")));
         }
         if !later.is_empty() && self.planned.plan.params.get("way_back") == Some(&Value::Duration(0)) {
-            let text = "with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`";
+            let text = "with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`";
             section.lines.push(Line::of(text));
         }
         section

@@ -36,15 +36,15 @@ impl Snapshot<'_> {
     fn held(&self, id: StepId) -> Option<Cause> {
         let scheduler = self.saved.scheduler();
         let text = match scheduler.hold(id)? {
-            Hold::Redo => "earlier steps run again first",
-            Hold::PreviousLane => "its node is prepared, and the previous node is not finished",
-            Hold::OtherDrain => "it has given way to another drain, whose pods need its node",
-            Hold::LateSteps => "a step that prepares it runs first",
-            Hold::Checks => "checks run again first, because their results are too old",
+            Hold::Redo => "earlier steps must run again first",
+            Hold::PreviousLane => "its node is prepared, but the previous node has not finished",
+            Hold::OtherDrain => "it yielded to another drain, whose pods need its node",
+            Hold::LateSteps => "a preparatory step must run first",
+            Hold::Checks => "checks must run again first, because their results are stale",
             Hold::Hook | Hold::Approval(_) | Hold::ApprovalAround | Hold::Window(_) => return None,
         };
         let active = self.plan().ids().filter_map(|id| self.step(id)).take(SHOWN).collect();
-        Some(Cause::new(Kind::Turn, format!("`{}` waits: {text}", self.plan().step(id).key), active))
+        Some(Cause::new(Kind::Turn, format!("`{}` is waiting: {text}", self.plan().step(id).key), active))
     }
 
     /// Returns whether a step waits for an approval or a maintenance window.
@@ -122,12 +122,12 @@ impl Snapshot<'_> {
 
         let end_of_soak = record.canaries_done.saturating_add(lanes.soak);
         let text = if record.missing_canaries(lanes) > 0 {
-            format!("the canaries must end well first: {names}")
+            format!("the canaries must succeed first: {names}")
         } else if lanes.canary > 0 && open_lanes.is_empty() && self.now < end_of_soak {
-            format!("the time to look at the canaries ends in {}", took(end_of_soak - self.now))
+            format!("the canary soak ends in {}", took(end_of_soak - self.now))
         } else {
             let batch = record.batch_size(lanes);
-            format!("{batch} at once, and before it is the turn of {names}")
+            format!("{batch} at a time, and these go first: {names}")
         };
 
         // The steps of the open lanes explain why these have not ended.

@@ -21,7 +21,7 @@ use crate::report::{Snapshot, state_text};
 /// The maximum number of causes to show. The others are only counted.
 const SHOWN: usize = 20;
 
-const LEFT_OUT: &str = "was left out of the run";
+const LEFT_OUT: &str = "was excluded from the run";
 
 /// Something that is waiting or has failed, with its causes. `--json` prints it in this form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -139,7 +139,7 @@ impl Snapshot<'_> {
         // Name the last user who has decided something other than to resume.
         let mut decisions = self.saved.summary().decisions_about_run();
         let by = match decisions.find(|decision| decision.what != "resumed") {
-            Some(decision) => format!(", asked by {}", said_by(&decision.by, &decision.why)),
+            Some(decision) => format!(", requested by {}", said_by(&decision.by, &decision.why)),
             None => String::new(),
         };
 
@@ -147,18 +147,18 @@ impl Snapshot<'_> {
             Mode::Finished(Outcome::Done) if self.saved.is_done_with_exceptions() => {
                 format!("is {}", state_text(self.saved))
             }
-            Mode::Finished(Outcome::Done) => "is done: nothing waits".to_string(),
+            Mode::Finished(Outcome::Done) => "is done".to_string(),
             Mode::Finished(Outcome::Compensated) if !self.saved.summary().has_failed() => {
                 "was rolled back".to_string()
             }
             Mode::Finished(Outcome::Compensated) => "failed, and was rolled back".to_string(),
-            Mode::Finished(Outcome::Failed) if state.aborted => format!("was ended for good{by}"),
-            Mode::Finished(Outcome::Failed) => "failed, and something of it is still there".to_string(),
+            Mode::Finished(Outcome::Failed) if state.aborted => format!("was aborted{by}"),
+            Mode::Finished(Outcome::Failed) => "failed, and some changes remain".to_string(),
             Mode::Paused | Mode::Finished(Outcome::Paused) => "is paused".to_string(),
             Mode::Going | Mode::Stopping | Mode::RollingBack if !self.alive => {
-                "was interrupted: the kup that did it is gone".to_string()
+                "was interrupted: its kup process exited".to_string()
             }
-            Mode::Going => "is under way".to_string(),
+            Mode::Going => "is in progress".to_string(),
             Mode::Stopping => format!("is stopping{by}"),
             Mode::RollingBack => format!("is being rolled back{by}"),
         }
@@ -211,13 +211,13 @@ impl Snapshot<'_> {
         if is_undone && (state.rollback_started || next.is_none()) {
             return ("was undone".to_string(), Vec::new());
         }
-        let Some(&next) = next else { return ("is done: nothing waits".to_string(), Vec::new()) };
+        let Some(&next) = next else { return ("is done".to_string(), Vec::new()) };
 
         let has_begun = steps.iter().any(|id| self.step_state(*id) == StepState::Done);
         let how = if has_begun {
-            format!("waits for the turn of `{}`", self.plan().step(next).text)
+            format!("is waiting to start `{}`", self.plan().step(next).text)
         } else {
-            "has not begun".to_string()
+            "has not started".to_string()
         };
         (how, self.blocked_by(next))
     }
@@ -234,21 +234,21 @@ impl Snapshot<'_> {
             StepState::Running { .. } => {
                 // A running step has a reason only while it waits.
                 let what = match (&*record.reason, self.alive) {
-                    ("", true) => "is under way".to_string(),
-                    ("", false) => "was under way when kup ended".to_string(),
+                    ("", true) => "is in progress".to_string(),
+                    ("", false) => "was in progress when kup exited".to_string(),
                     (_, true) => {
                         let since = summary.and_then(|step| step.waits_since()).unwrap_or(self.now);
-                        format!("waits {}", took(self.now.saturating_sub(since)))
+                        format!("has been waiting for {}", took(self.now.saturating_sub(since)))
                     }
-                    (_, false) => "waited when kup ended".to_string(),
+                    (_, false) => "was waiting when kup exited".to_string(),
                 };
                 (what, Cause::chain(&record.reason, Vec::new()))
             }
             StepState::BackingOff { until, .. } => {
                 let what = if self.alive && self.saved.state().mode == Mode::Going {
-                    format!("tries again in {}", took(until.saturating_sub(self.now)))
+                    format!("will retry in {}", took(until.saturating_sub(self.now)))
                 } else {
-                    "is to be tried again".to_string()
+                    "will be retried".to_string()
                 };
                 (what, vec![Cause::new(Kind::Failure, format!("attempt {} failed", record.attempt), failure)])
             }
@@ -272,11 +272,11 @@ impl Snapshot<'_> {
             }
 
             let what = match (failed.attempt, self.saved.state().step(step).state) {
-                (Attempt::LastUndo, _) if self.saved.plan().step(step).is_wait() => "failed in the rollback",
+                (Attempt::LastUndo, _) if self.saved.plan().step(step).is_wait() => "failed during rollback",
                 (Attempt::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
                 (_, StepState::Skipped) if !self.saved.summary().to_skip.contains(&step) => {
-                    "failed, and was left out"
+                    "failed, and was excluded"
                 }
                 _ => "failed",
             };
@@ -295,14 +295,14 @@ impl Snapshot<'_> {
         let mut all = Vec::new();
         for gate in state.open_approvals.iter().filter(|gate| wanted(gate)) {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
-            let text = format!("{} waits for an answer", plan.gate_key(*gate));
+            let text = format!("{} is waiting for approval", plan.gate_key(*gate));
             let cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
             all.push(Cause { hint: self.saved.command("approve"), ..cause });
         }
 
         for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
             let window = plan.window_at(*gate).map_or("", String::as_str);
-            let text = format!("{} waits for its window", plan.gate_key(*gate));
+            let text = format!("{} is waiting for the maintenance window", plan.gate_key(*gate));
             let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
             all.push(Cause::new(Kind::Window, text, vec![opens]));
         }
@@ -314,9 +314,9 @@ impl Snapshot<'_> {
         for open in self.saved.state().open_hooks().filter(|open| wanted(open)) {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
             let how = match (open.stopped, self.alive) {
-                (true, _) => "says stop",
-                (false, true) => "has not allowed the run to continue",
-                (false, false) => "had not allowed the run to continue when kup ended",
+                (true, _) => "stopped the run",
+                (false, true) => "is holding up the run",
+                (false, false) => "was holding up the run when kup exited",
             };
             let causes = Cause::chain(&open.waits.as_str().into(), Vec::new());
             all.push(Cause::new(Kind::Hook, format!("on {event} {how}"), causes));
@@ -334,9 +334,9 @@ impl Snapshot<'_> {
 
         let root = store_of(&self.saved.folder)?;
         let holder = lock::holder(root, &self.saved.stored.inventory.cluster)?;
-        let text = format!("run {} has the lock of the cluster since {}", holder.run, holder.since);
+        let text = format!("run {} has held the cluster lock since {}", holder.run, holder.since);
         let status = self.saved.options.complete(&format!("kup status {}", holder.run));
-        let hint = format!("wait for its end: {status}");
+        let hint = format!("wait for it to finish: {status}");
         Some(Cause { hint, ..Cause::new(Kind::Lock, text, Vec::new()) })
     }
 
