@@ -24,14 +24,14 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
 
     let other_name = format!("choose another name: `kup add {} --name NAME`", shell_word(address));
     if !is_name(name) {
-        let message = format!("`{}` cannot be the name of a package", one_line(name));
+        let message = format!("`{}` is not a valid package name", one_line(name));
         return Err(Error::usage(message)
-            .hint("a name has lowercase letters, digits, `-` and `_`")
+            .hint("a name may contain lowercase letters, digits, `-` and `_`")
             .hint(other_name));
     }
     if is_added(&project, name, &wanted, &other_name)? {
         project.verify()?;
-        console.say(&format!("`{name}` is already added; `kup update {name}` looks for changes"));
+        console.say(&format!("`{name}` is already added; run `kup update {name}` to check for updates"));
         return Ok(Exit::Done);
     }
 
@@ -46,8 +46,7 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
         if let Some(module) = file.strip_suffix(".kup")
             && is_module(&folder.join(file))
         {
-            console
-                .say(&one_line(&format!("a playbook imports a module of it with `use lib/{name}/{module}`")));
+            console.say(&one_line(&format!("import it in a playbook with `use lib/{name}/{module}`")));
             break;
         }
     }
@@ -103,7 +102,7 @@ pub(crate) fn write_tables(console: Console, folder: &Path) -> Result<Exit> {
             .and_then(|()| atomic_write::create(&file, table.text.as_bytes(), 0o666));
         written.map_err(|e| Error::of_file(Exit::Usage, "write", &file, &e))?;
     }
-    console.say("edit a table, set its `known_until` to today, and remove the files that you do not change");
+    console.say("edit a table, set its `known_until` to today, and delete the files that you did not change");
     console.next(&format!("kup tables {}", shell_word(&folder.to_string_lossy())));
     Ok(Exit::Done)
 }

@@ -27,7 +27,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     saved.must_not_be_aborted()?;
     saved.must_not_await_rollback()?;
     if saved.state().open_approvals.is_empty() {
-        return Err(saved.refusal("waits for no approval"));
+        return Err(saved.refusal("is not waiting for approval"));
     }
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
 
@@ -59,25 +59,27 @@ fn authorized(console: Console, args: &ApproveArgs, saved: &RunRecord) -> Result
         (Some(code), Some(codes)) => {
             approvals.retain(|gate| codes.fits(saved.plan().gate_key(*gate), code));
             if approvals.is_empty() {
-                return Err(Error::usage(format!("`{code}` is not the code of an approval above"))
+                return Err(Error::usage(format!("`{code}` does not match any approval above"))
                     .hint("the run printed its codes when it started"));
             }
         }
         (Some(_), None) => {
-            return Err(Error::usage(format!("run {name} was started without codes")).hint(approve));
+            return Err(Error::usage(format!("run {name} was started without approval codes")).hint(approve));
         }
         // A user who names the run knows what it waits for. Otherwise, ask first, because the user may mean
         // another run.
         (None, None) if args.run.is_some() => {}
         (None, None) if args.yes => {
-            return Err(Error::usage("`--yes` approves only a run that is named").hint(approve));
+            return Err(Error::usage("`--yes` requires a run ID").hint(approve));
         }
         (None, None) if !console.can_ask() => {
-            return Err(Error::usage("there is no terminal to ask on, and no run was named").hint(approve));
+            return Err(
+                Error::usage("cannot prompt without a terminal, and no run ID was given").hint(approve)
+            );
         }
         (None, Some(_)) if !console.can_ask() => {
             let with_code = saved.options.complete(&format!("kup approve {name} --code CODE"));
-            return Err(Error::usage(format!("run {name} needs a terminal, or the code of the approval"))
+            return Err(Error::usage(format!("run {name} requires a terminal or an approval code"))
                 .hint(format!("the run printed its codes when it started: {with_code}")));
         }
         (None, Some(_) | None) => {

@@ -98,7 +98,7 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
 
     match (is_stdin(file), args.fix) {
         (true, true) => {
-            Err(Error::usage("`--fix` cannot write to stdin").hint("name the file instead of `-`"))
+            Err(Error::usage("`--fix` cannot write to stdin").hint("pass a file name instead of `-`"))
         }
         (true, false) => Ok((check(Path::new("stdin"), &stdin()?), Vec::new())),
         (false, false) => Ok((compile::read(file, &args.path, &args.with)?, Vec::new())),
@@ -116,7 +116,7 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
 fn describe(change: &Change) -> String {
     let Change { code, place, was, is } = change;
     let what = match (was.trim(), is.trim()) {
-        ("", "") => "corrected the white space".to_string(),
+        ("", "") => "corrected whitespace".to_string(),
         ("", is) => format!("added `{is}`"),
         (was, "") => format!("removed `{was}`"),
         (was, is) => format!("replaced `{was}` with `{is}`"),

@@ -38,8 +38,8 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
             unknown += usize::from(!manifest.unknown.is_empty());
         }
         if objects + unknown == before {
-            return Err(Error::usage(format!("`{}` has no object of Kubernetes", path.display()))
-                .hint("name manifests, or a folder that has them: *.yaml, *.yml or *.json"));
+            return Err(Error::usage(format!("`{}` contains no Kubernetes objects", path.display()))
+                .hint("pass manifests or a directory that contains them: *.yaml, *.yml or *.json"));
         }
     }
 
@@ -49,7 +49,7 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 
     let objects = count(objects, "object");
     let not_checked = format!("{} could not be checked", count(unknown, "file"));
-    let not_served = format!("{to} does not serve the API of {removed} of {objects}");
+    let not_served = format!("found APIs that {to} no longer serves in {removed} of {objects}");
     match (removed, unknown) {
         (0, 0) => {
             console.say(&format!("{GREEN}ok{RESET}: {objects} checked, and {to} serves their APIs"));
@@ -63,9 +63,9 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 
 /// Reads a minor release, or a version of it.
 fn release(text: &str) -> Result<Minor> {
-    Release::read(text)
-        .map(|release| release.minor())
-        .map_err(|_| Error::usage(format!("`{text}` is not a release")).hint("write it like `--to v1.36`"))
+    Release::read(text).map(|release| release.minor()).map_err(|_| {
+        Error::usage(format!("`{text}` is not a Kubernetes version")).hint("use the form `--to v1.36`")
+    })
 }
 
 /// Checks a file and prints its findings. They never quote the file, because it can have a Secret.

@@ -34,7 +34,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
         if only_awaits_approval || !saved.append_if_new(Input::Pause { cause, by, why })? {
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
-        cli.console.say(&format!("run {} starts no new steps until a person continues it", saved.id()));
+        cli.console.say(&format!("run {} will start no new steps until you resume it", saved.id()));
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
     }
@@ -49,7 +49,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
         return Err(saved.refusal("is already stopping: running steps will finish"));
     }
 
-    let text = "asked to pause: running steps will finish, and no new ones will start";
+    let text = "pause requested: running steps will finish, and no new ones will start";
     hand_over(cli, &saved, &[Request::Pause { by, why, cause }], text)
 }
 
@@ -61,23 +61,24 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     let mut saved = RunRecord::open_unfinished(&cli.context, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
 
-    let too_late = "it has already ended, or is being rolled back";
+    let too_late = "it has already finished or is being rolled back";
     if !saved.has_other_process() && !saved.state().can_go_forward() {
         return Err(saved.refusal(&format!("was not changed: {too_late}")));
     }
 
     console.must_be_able_to_ask(yes, "kup status")?;
-    let question = format!("End {} for good? Nothing is undone.", saved.in_question());
+    let question =
+        format!("Abort {}? It cannot be resumed, and nothing will be undone.", saved.in_question());
     console.confirm(yes, &question)?;
 
     if saved.has_other_process() {
-        let text = "asked to end: running steps will finish, and no new ones will start";
+        let text = "abort requested: running steps will finish, and no new ones will start";
         return hand_over(cli, &saved, &[Request::Abort { by, why }], text);
     }
 
     saved.append(Input::Abort { by, why }, too_late)?;
     cluster_notes::close(&cli.context, &saved);
-    console.say(&format!("run {name} is over for good: it cannot be resumed"));
+    console.say(&format!("run {name} was aborted and cannot be resumed"));
     print_released_pods(cli, &saved);
     print_with_nodes(cli, &saved);
     Ok(Exit::Done)
@@ -86,12 +87,11 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
 /// Names the pods that an interrupted `surge` has left. They would serve their old image for ever.
 fn print_released_pods(cli: &Cli, saved: &RunRecord) {
     let Some(pods) = released_pods::of_run(&cli.context, saved) else {
-        return cli
-            .console
-            .note("kup cannot ask the cluster whether the interrupted drain has left a pod of `surge`");
+        return cli.console.note("cannot check whether a `surge` pod remains from the interrupted drain");
     };
     for pod in pods {
-        cli.console.say(&one_line(&format!("outside of its ReplicaSet: pod {} on {}", pod.name, pod.node)));
+        cli.console
+            .say(&one_line(&format!("detached from its ReplicaSet: pod {} on {}", pod.name, pod.node)));
     }
 }
 
@@ -114,8 +114,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     if saved.has_other_process() {
         send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
     } else {
-        saved
-            .append(Input::Skip { step: id, by, why }, "the step has already ended, or was skipped before")?;
+        saved.append(Input::Skip { step: id, by, why }, "the step has already finished or been skipped")?;
         if is_undo {
             propose(cli, &saved, "rollback", "continue the rollback");
         } else {
@@ -123,7 +122,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
         }
     }
 
-    let how = if is_undo { "counts as undone" } else { "is skipped when its turn comes" };
+    let how = if is_undo { "counts as undone" } else { "will be skipped" };
     console.say(&format!("`{}` {how}", one_line(&key)));
     Ok(Exit::Done)
 }
@@ -140,17 +139,17 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     if saved.state().rollback_started || is_idle(&saved) {
         must_be_open(&saved, id)?;
         if is_new && !saved.scheduler().is_to_be_skipped(id) {
-            return Err(Error::usage(format!("`{key}` was not tried yet"))
+            return Err(Error::usage(format!("`{key}` has not run yet"))
                 .hint(format!("continue with `kup resume {}`", saved.id())));
         }
     }
 
-    let how = if is_new { "is not skipped any more" } else { "is tried again" };
+    let how = if is_new { "will no longer be skipped" } else { "will be retried" };
     let text = format!("`{}` {how}", one_line(&key));
 
     // This only takes back a `kup skip`, so the run does not continue.
     if is_new && !saved.has_other_process() {
-        saved.append(Input::Retry { step: id, by, why }, "the step has already ended")?;
+        saved.append(Input::Retry { step: id, by, why }, "the step has already finished")?;
         cli.console.say(&text);
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);

@@ -12,7 +12,7 @@ use crate::terminal::Console;
 pub(super) fn print(console: Console, found: Vec<Download>) -> Exit {
     let list = Downloads::new(found);
     for text in &list.unknown {
-        console.warn_always(&format!("the list is not complete: {}", one_line(text)));
+        console.warn_always(&format!("the list is incomplete: {}", one_line(text)));
     }
 
     if console.style == Style::Json {

@@ -25,10 +25,10 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
     }
 
     if is_finding(code) {
-        return Err(Error::usage(format!("`{code}` is a finding of a check, and not a code"))
+        return Err(Error::usage(format!("`{code}` is a finding, not an error code"))
             .hint("`kup doc findings` explains the findings"));
     }
-    Err(Error::usage(format!("there is no code `{code}`"))
+    Err(Error::usage(format!("unknown error code `{code}`"))
         .hint(format!("did you mean one of `{}`?", near(&wanted).join("`, `")))
         .hint("`kup explain` lists them all"))
 }

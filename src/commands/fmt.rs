@@ -52,7 +52,7 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
         return Ok(true);
     }
     if changes && !check {
-        overwrite(path, &new).map_err(|e| e.hint("the file is as it was"))?;
+        overwrite(path, &new).map_err(|e| e.hint("the file was not modified"))?;
     }
 
     match console.style {
@@ -60,7 +60,7 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
         Style::Human | Style::Plain if changes && check => {
             console.result(&format!("{name}: is not formatted"));
             match diff(&text, &new).as_str() {
-                "" => console.result("only its line ends differ: `kup fmt` ends each line with LF"),
+                "" => console.result("only the line endings differ: `kup fmt` uses LF"),
                 changes => console.result(printable(changes).trim_end()),
             }
         }

@@ -37,8 +37,9 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
     let folder = cli.context.store()?.get(saved.id()).unwrap_or_else(|| saved.folder.clone());
     let directory = folder.path().join(DIRECTORY);
     if !directory.exists() && is_in_secrets(&saved) {
-        return Err(Error::usage(format!("this machine has no logs of run {}", saved.id())).hint(
-            "logs are not stored in Secrets; run `kup logs` where the run executes, for a Job with `kubectl exec`",
+        return Err(Error::usage(format!("this machine has no logs for run {}", saved.id())).hint(
+            "logs are not stored in Secrets; run `kup logs` on the machine that executes the run, or with \
+             `kubectl exec` for a Job",
         ));
     }
     if console.style != Style::Json {
@@ -81,7 +82,7 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
         console.say(&why_empty(&saved, node, directory.exists()));
     }
     if is_in_secrets(&saved) {
-        console.note("this is only the part of the run that executed on this machine");
+        console.note("showing only the part of the run that executed on this machine");
     }
     if follow && !console::is_closed() {
         saved.read_again()?;
@@ -105,7 +106,7 @@ fn why_empty(saved: &RunRecord, node: Option<&str>, has_logs: bool) -> String {
     if !has_logs {
         let show = saved.command("show");
         return format!(
-            "this run has no logs, which need kup 0.7 or later; `{show} --verbose` prints its journal"
+            "this run has no logs (they require kup 0.7 or later); `{show} --verbose` prints its journal"
         );
     }
     let place = node.map(|node| format!(" on {}", one_line(node))).unwrap_or_default();

@@ -19,10 +19,10 @@ pub(crate) fn mcp(
     libraries: &[PathBuf],
 ) -> Result<Exit> {
     if std::io::stdin().is_terminal() {
-        return Err(Error::usage("`kup mcp` is started by an agent, and not in a terminal")
-            .hint("`kup doc run-in-a-job` shows how to set up an agent"));
+        return Err(Error::usage("`kup mcp` must be started by an agent, not from a terminal")
+            .hint("`kup doc automation` shows how to set up an agent"));
     }
-    let kup = std::env::current_exe().map_err(|e| Error::cannot("find the program kup", &e))?;
+    let kup = std::env::current_exe().map_err(|e| Error::cannot("find the kup binary", &e))?;
 
     let mut plan = Vec::new();
     if let Some(file) = hosts {

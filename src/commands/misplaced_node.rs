@@ -84,8 +84,7 @@ impl RunArgument {
     fn hints(&self, cx: &Context, saved: &RunRecord) -> Vec<String> {
         let node = self.word.as_str();
         let quoted = shell_word(node);
-        let mut hints =
-            vec![format!("omit `{node}`: the command then applies to the whole run {}", saved.id())];
+        let mut hints = vec![format!("omit `{node}` to apply the command to all of run {}", saved.id())];
 
         match &self.intent {
             Intent::RollBack { options } => {
@@ -109,7 +108,7 @@ impl RunArgument {
                 let key = format!("{node}/{step}");
                 if saved.plan().steps.iter().any(|step| step.key.ends_with(&format!("/{key}"))) {
                     let command = verb_for_person(cx, saved, &format!("{verb} {}", shell_word(&key)));
-                    return vec![format!("the node is a part of the step's key: `{command}{options}`")];
+                    return vec![format!("include the node in the step key: `{command}{options}`")];
                 }
             }
             Intent::FailedStep { verb, options } => {

@@ -32,9 +32,9 @@ enum Template {
 
 /// The templates, as they are offered on a terminal.
 static MENU: [(Template, &str); 5] = [
-    (Template::Extension, "add your own steps to the upgrade that kup ships; the usual way to begin"),
-    (Template::Upgrade, "upgrade a kubeadm cluster by one minor version, with a whole playbook of your own"),
-    (Template::Patch, "update the packages of the workers, and reboot them if necessary"),
+    (Template::Extension, "add your own steps to the built-in upgrade (recommended)"),
+    (Template::Upgrade, "upgrade a kubeadm cluster by one minor version, with your own complete playbook"),
+    (Template::Patch, "update OS packages on the workers, rebooting if necessary"),
     (Template::Hosts, "restart a service on your own hosts, without Kubernetes"),
     (Template::Example, "restart a service on every worker; an example to learn the language"),
 ];
@@ -131,11 +131,12 @@ fn create(console: Console, file: &Path, text: &str) -> Result<()> {
 }
 
 fn exists(file: &Path) -> Error {
-    let error = Error::usage(format!("there is a `{}` already", file.display()));
+    let error = Error::usage(format!("`{}` already exists", file.display()));
     if file.ends_with(HOSTS) {
-        return error.hint("create the playbook in another folder, or remove this file if nothing uses it");
+        return error
+            .hint("create the playbook in another directory, or remove this file if nothing uses it");
     }
-    error.hint("give another name: `kup new NAME.kup`")
+    error.hint("choose another name: `kup new NAME.kup`")
 }
 
 /// Selects the template by the options. Without them, asks on a terminal.
@@ -164,7 +165,7 @@ fn choose(console: Console, args: &NewArgs) -> Result<Template> {
         let number = if answer.is_empty() { Ok(1) } else { answer.parse::<usize>() };
         match number.ok().and_then(|number| MENU.get(number.checked_sub(1)?)) {
             Some((template, _)) => return Ok(*template),
-            None => question = format!("a number from 1 to {}: ", MENU.len()),
+            None => question = format!("enter a number from 1 to {}: ", MENU.len()),
         }
     }
 }
@@ -172,7 +173,7 @@ fn choose(console: Console, args: &NewArgs) -> Result<Template> {
 /// Asks for a line of text. Fails if there is no answer.
 fn ask(console: Console, question: &str) -> Result<String> {
     let answer = console.ask_text(&printable(question));
-    answer.ok_or_else(|| Error::usage("there was no answer, so nothing was written"))
+    answer.ok_or_else(|| Error::usage("no answer was given, so nothing was written"))
 }
 
 /// Reads the nodes of the cluster if the hosts file or a question needs them. Returns `None` if there is no cluster.
@@ -183,7 +184,7 @@ fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>> {
     }
     match list_nodes(cli, is_needed) {
         Err(error) if !is_needed => {
-            cli.console.say(&format!("note: kup does not know your nodes: {}", printable(&error.message)));
+            cli.console.say(&format!("note: cannot list your nodes: {}", printable(&error.message)));
             Ok(None)
         }
         read => read,
@@ -207,7 +208,7 @@ fn target(cluster: &ClusterListing) -> Result<String> {
         (Some(version), next) if has_control_plane && version.vendor.is_empty() => {
             Ok(next.as_ref().unwrap_or(version).to_string())
         }
-        _ => Err(Error::usage("kubeadm did not set up this cluster").hint(
+        _ => Err(Error::usage("this is not a kubeadm cluster").hint(
             "`kup upgrade` chooses the playbook for k3s, RKE2, EKS, GKE and AKS, and `kup doc playbooks` lists them",
         )),
     }
@@ -217,7 +218,7 @@ fn target(cluster: &ClusterListing) -> Result<String> {
 fn ask_ssh(console: Console, cluster: &ClusterListing) -> Result<Option<String>> {
     let Some(node) = cluster.nodes.first() else { return Ok(None) };
     let address = node.addresses.first().map_or(&node.name, |(_, address)| address);
-    let question = format!("How does ssh reach {0}? For example ops@{address} [{0}]: ", node.name);
+    let question = format!("SSH destination for {0}, e.g. ops@{address} [{0}]: ", node.name);
     loop {
         let answer = ask(console, &question)?;
         if answer.is_empty() || answer == node.name {
@@ -236,7 +237,7 @@ fn own_hosts(console: Console, names: &[String]) -> Result<String> {
         return hosts_file::of_hosts(names);
     }
     loop {
-        let answer = ask(console, "How does ssh reach your hosts? For example web1 ops@10.0.0.7: ")?;
+        let answer = ask(console, "SSH destinations of your hosts, e.g. web1 ops@10.0.0.7: ")?;
         let names: Vec<String> = answer.split_whitespace().map(str::to_string).collect();
         match hosts_file::of_hosts(&names) {
             Ok(text) => return Ok(text),

@@ -48,7 +48,7 @@ pub(super) fn choose(
     if let Some((saved, why)) = newest {
         cli.console.warn(&format!(
             "run {} ({}) is still open, and this command does not continue it: {why}. Only that run can undo its changes. \
-             Continue it with `{}`, or end it with `{}`",
+             Continue it with `{}`, or abort it with `{}`",
             saved.id(),
             saved.description(),
             saved.command("resume"),
@@ -68,13 +68,13 @@ fn compare(
     let changes = open_run::compare(saved, request)?;
     let state = saved.state();
     let why = if plan.is_some_and(|wanted| !saved.stored.digest.starts_with(wanted)) {
-        "it has another plan"
+        "it has a different plan"
     } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
         "it has a key"
     } else if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
-        "its rollback has not ended"
+        "its rollback has not finished"
     } else if !request.args.fault.is_empty() || !request.args.answer.is_empty() {
-        "only a new run gets new faults and answers"
+        "`--fault` and `--answer` apply only to a new run"
     } else if LaterRuns::of(&cli.context, saved).must_allow(Direction::Forward(&changes.without)).is_err() {
         "a later run has superseded it"
     } else {
@@ -87,7 +87,7 @@ fn compare(
 pub(super) fn keep_options(cli: &Cli, saved: &RunRecord, request: &mut RunRequest) -> Result<()> {
     if let Some(args) = open_run::kept_options(saved, request) {
         cli.console.note(&one_line(&format!(
-            "omitted options are kept from run {}: `{}`",
+            "reusing omitted options from run {}: `{}`",
             saved.id(),
             args.words("run")
         )));
@@ -157,7 +157,7 @@ pub(super) fn continue_run(
     if key.is_none() {
         let abort = abort_command(&saved);
         console.note(&one_line(&format!(
-            "run {run} is still open, so kup continues it; to plan again instead, first run `{abort}`"
+            "run {run} is still open, so kup will continue it; to start over instead, first run `{abort}`"
         )));
     }
     if !asks_early {
@@ -190,14 +190,14 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
         Exit::Compensated if !saved.summary().has_failed() => "rolled back",
         exit => exit.meaning(),
     };
-    cli.console.say(&format!("run {} has already ended: {how}", saved.id()));
+    cli.console.say(&format!("run {} has already finished: {how}", saved.id()));
     print_exceptions(cli.console, saved);
     print_next_commands(cli, saved);
     Ok(exit)
 }
 
 fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
-    let why = one_line(saved.summary().pause().unwrap_or("a user has asked for the pause"));
+    let why = one_line(saved.summary().pause().unwrap_or("requested by a user"));
     cli.console.say(&format!("run {} is paused: {why}", saved.id()));
     if !changes.is_empty() {
         cli.console.warn_always("the new `--set` or `--without` was not applied; pass it to `kup resume`");

@@ -29,7 +29,8 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         }
         // These formats need the checks and the forecast, which a stored plan lacks.
         console.warn_always(&format!(
-            "run {} is open, and this command would continue it; below is a new plan for the remaining work, whose `--plan` starts a new run",
+            "run {} is open, and this command would continue it; the plan below covers the remaining work, \
+             and running it with `--plan` starts a new run",
             saved.id()
         ));
         open_run::keep_options(cli, saved, &mut request)?;
@@ -65,7 +66,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
             findings.print(&entered);
             if let Some(run) = continues {
                 console.result(&format!(
-                    "> Run {run} is open. Without `--plan`, kup continues it instead of this plan.\n"
+                    "> Run {run} is open. Without `--plan`, kup continues that run instead of starting this plan.\n"
                 ));
             }
             console.result(&findings.view().change_request(&form.people()));
@@ -88,10 +89,10 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         if !planned.plan.has_work() {
             console.say(&console.layout().line(nothing(&planned)));
         } else if findings.must_pause() && !form.markdown {
-            console.say(&console.layout().line("a run of this plan must pause, so fix the cause first"));
+            console.say(&console.layout().line("this plan would pause partway, so fix the cause first"));
             findings.print_way_out(&entered);
         } else if has_summary {
-            let more = format!("{DIM}`--verbose` shows the details, and `--steps` each step{RESET}");
+            let more = format!("{DIM}Use `--verbose` for details, or `--steps` to list every step.{RESET}");
             console.say(&console.layout().line(&more));
             // This command shows the plan again, and asks.
             console.next(&args.command("run", &cli.context.global));
@@ -114,6 +115,6 @@ async fn print_diffs(cli: &Cli, planned: &Planned) {
         console.result(&show(diff, nodes));
     }
     if all.is_empty() && planned.plan.has_work() {
-        console.say("no diff: kup cannot preview the changes of these steps");
+        console.say("no diff: kup cannot preview what these steps change");
     }
 }

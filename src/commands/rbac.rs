@@ -19,8 +19,8 @@ pub(crate) fn rbac(cli: &Cli, args: &RunArgs, user: &str) -> Result<Exit> {
     let console = cli.console;
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@:".contains(c);
     if user.is_empty() || !user.chars().all(plain) {
-        return Err(Error::usage(format!("`{}` is not the name of a user", one_line(user)))
-            .hint("a name has letters, digits and any of `._-@:`"));
+        return Err(Error::usage(format!("`{}` is not a valid user name", one_line(user)))
+            .hint("a name may contain letters, digits and any of `._-@:`"));
     }
 
     let RunOptions { file, path, with, .. } = choose_playbook(cli, args)?;
@@ -36,7 +36,7 @@ pub(crate) fn rbac(cli: &Cli, args: &RunArgs, user: &str) -> Result<Exit> {
         console.say(&format!("note: {note}"));
     }
     if program.tasks.iter().any(|task| matches!(task.body, dsl::program::TaskBody::Script(_))) {
-        console.say("note: the roles do not include what scripts of the playbook read from the cluster");
+        console.say("note: the roles do not cover what the playbook's scripts read from the cluster");
     }
     Ok(Exit::Done)
 }
@@ -51,7 +51,7 @@ fn choose_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
     }
 
     cli.console.warn_always(
-        "there is no kubeconfig, so kup assumes a minor upgrade with kubeadm; for another kind of cluster, add `--kubeconfig FILE`",
+        "no kubeconfig found, so assuming a kubeadm minor upgrade; for other cluster types, add `--kubeconfig FILE`",
     );
     let example = default_cluster::shape(&cli.context, &options, None);
     version::or_playbook(cli, &args.on_simulated(example))
@@ -64,7 +64,7 @@ fn manifests(file: &str, access: &Access, user: &str) -> String {
         by_namespace.entry(right.namespace.as_deref()).or_default().push(right);
     }
 
-    let mut text = format!("# The minimal permissions for `kup run {}` in the cluster.\n", shell_word(file));
+    let mut text = format!("# Minimal RBAC permissions for `kup run {}`.\n", shell_word(file));
     for (namespace, rights) in by_namespace {
         let (kind, scope) = match namespace {
             Some(namespace) => ("Role", format!("\n  namespace: {namespace}")),

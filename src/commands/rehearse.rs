@@ -186,7 +186,7 @@ impl Job<'_> {
         let print = |text: &str| cli.console.result_for_people(text);
 
         if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
-            print("one run has no faults; in the others, kup must finish or stop before it does harm:");
+            print("one run has no faults; in the others, kup must finish or stop safely:");
         }
         print(&summary.text());
         if let Some(times) = times {
@@ -197,14 +197,14 @@ impl Job<'_> {
         summary.prepare.extend(findings(verdict));
         if let Some(seed) = summary.usual_pause() {
             let command = self.run_command(rehearsals, seed);
-            let drill = "`kup doc rehearse` has a drill with a repair";
-            summary.prepare.push(format!("look at a pause: `{command}`; {drill}"));
+            let drill = "see `kup doc rehearse` to practice a repair";
+            summary.prepare.push(format!("see what a pause looks like: `{command}`; {drill}"));
         }
         let plan = RunOptions { sim: None, answer: Vec::new(), ..self.run.clone() }
             .command("plan", &cli.context.global);
         let has_cluster = rehearsals.simulation.shape().has_cluster();
         let hosts = if has_cluster { "" } else { " --hosts FILE --no-cluster" };
-        let check = format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`");
+        let check = format!("check the real machines, which a rehearsal cannot inspect: `{plan}{hosts}`");
         summary.prepare.push(check);
         self.print_preparations(&summary.prepare);
 
@@ -230,7 +230,7 @@ impl Job<'_> {
 
     fn print_preparations(&self, all: &[String]) {
         let lines: String = all.iter().map(|text| format!("\n  - {}", one_line(text))).collect();
-        self.cli.console.result_for_people(&format!("to prepare:{lines}"));
+        self.cli.console.result_for_people(&format!("before the real run:{lines}"));
     }
 }
 

@@ -11,8 +11,8 @@ use crate::style::Style;
 /// Prints the page.
 pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     if cli.console.style == Style::Json {
-        return Err(Error::usage("a report is a page of HTML, and not JSON")
-            .hint("`kup show RUN --json` has all that happened"));
+        return Err(Error::usage("`kup report` writes HTML and does not support `--json`")
+            .hint("use `kup show RUN --json` for all events"));
     }
     let saved = RunRecord::open(&cli.context, run)?;
     let run = Snapshot::new(&saved);

@@ -70,7 +70,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
         let Changes { settings, without, .. } = changes;
         send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;
         if saved.is_alive() {
-            console.say("the process that waits for this run continues it");
+            console.say("the waiting kup process will continue the run");
         }
         return Ok(Exit::Done);
     }
@@ -101,7 +101,7 @@ pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> 
         console.say(&one_line(&format!("set for the rest of the run: {}", settings.text())));
     }
     if !changes.without.is_empty() {
-        console.say(&one_line(&format!("left out for the rest of the run: {}", changes.without.join(", "))));
+        console.say(&one_line(&format!("excluded for the rest of the run: {}", changes.without.join(", "))));
     }
     report_changed_playbook(cli, saved);
     let shown = downgrades::print(cli, saved, &changes.without);
@@ -113,7 +113,7 @@ pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> 
 /// immediately if a reason is given.
 pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes: bool) -> Result<Exit> {
     if force.as_ref().is_some_and(|why| why.trim().is_empty()) {
-        return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
+        return Err(Error::usage("`--force` is empty").hint("give a reason; it appears in the report"));
     }
 
     let options = [("--force", force.as_deref().unwrap_or_default())];
@@ -130,9 +130,11 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     let run = saved.in_question();
     let question = match force {
         Some(_) => {
-            format!("Take the lock of {run} now? The kup that holds it must not be running any more.")
+            format!(
+                "Take over the lock for {run} now? The kup process that holds it must no longer be running."
+            )
         }
-        None => format!("Wait until the lock expires, and continue {run}?"),
+        None => format!("Wait for the lock to expire, then continue {run}?"),
     };
     cli.console.confirm(yes, &question)?;
 
@@ -158,7 +160,7 @@ fn exit_if_over(cli: &Cli, saved: &RunRecord) -> Result<Option<Exit>> {
     }
     let (exit, how) = match saved.outcome() {
         Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
-        Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),
+        Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back and cannot be resumed"),
         Some(Outcome::Failed | Outcome::Paused) | None => return saved.must_not_be_aborted().map(|()| None),
     };
     console.say(&format!("run {} {how}", saved.id()));

@@ -38,7 +38,7 @@ pub(crate) fn rollback(
     let name = saved.id();
     let scheduler = saved.scheduler();
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
-        console.say(&format!("run {name} was rolled back already"));
+        console.say(&format!("run {name} is already rolled back"));
         return Ok(Exit::Done);
     }
     must_have_way_back(&saved)?;
@@ -49,15 +49,14 @@ pub(crate) fn rollback(
     if shows_summary(console) {
         console.result(&format!("{}\n", undos(console.layout(), &saved)));
     }
-    let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
+    let question = format!("Roll back {}? Its steps will be undone in reverse order.", saved.in_question());
     console.confirm(yes, &question)?;
     if yes {
         console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
     }
 
     if saved.has_other_process() {
-        let text =
-            "asked to roll back: running steps will finish, no new ones will start, and then all are undone";
+        let text = "rollback requested: running steps will finish, then all steps will be undone";
         return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
@@ -79,7 +78,7 @@ pub(crate) fn rollback_node(
     let name = saved.id().to_string();
     if is_rolled_back(&saved, node) {
         rollback_goal::must_still_be_reached(&cli.context, &saved, node)?;
-        console.say(&format!("{node} was rolled back already"));
+        console.say(&format!("{node} is already rolled back"));
         print_next_commands(cli, &saved);
         return Ok(Exit::Done);
     }
@@ -93,7 +92,7 @@ pub(crate) fn rollback_node(
 
     if saved.has_other_process() {
         let text = format!(
-            "asked to roll back {node}: running steps will finish first, and the run pauses afterwards"
+            "rollback of {node} requested: running steps will finish first, and the run will pause afterward"
         );
         let request = Request::RollbackNode { node: node.to_string(), by: whoami(), why };
         return hand_over(cli, &saved, &[request], &text);
@@ -118,7 +117,7 @@ fn what_goes_back(saved: &RunRecord, node: &str) -> String {
         line.push_str(&format!(": {}", steps.join(", ")));
     }
     if let Some(end) = scheduler.end_of_way_back_of(node) {
-        line.push_str(&format!("; {} and the changes before it stay", text(end)));
+        line.push_str(&format!("; {} and earlier changes will not be undone", text(end)));
     }
     line
 }

@@ -41,7 +41,7 @@ pub(crate) fn rollback_step(
             cli,
             &saved,
             &[request],
-            &format!("asked to undo `{text}`; the run pauses afterwards"),
+            &format!("undo of `{text}` requested; the run will pause afterward"),
         );
     }
 

@@ -48,7 +48,7 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
     let mut request = RunRequest::read(&cli.context, &command.args)?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
     if command.key.is_none() && cli.context.global.journal.is_some() {
-        return Err(Error::usage("`--journal` needs a key").hint("name the run, e.g. `--key dev-1`"));
+        return Err(Error::usage("`--journal` requires `--key`").hint("name the run, e.g. `--key dev-1`"));
     }
 
     let key = command
@@ -148,13 +148,11 @@ fn explain_simulated_fix(console: Console, findings: &Findings<'_>, entered: &En
     if !view.args.fault.is_empty() {
         let fixed = RunOptions { fault: Vec::new(), ..view.args.clone() };
         let command = fixed.command("run", view.global) + if entered.yes { " --yes" } else { "" };
-        console.say("kubectl does not reach a simulated cluster. To continue as after the fix:");
+        console.say("kubectl cannot reach a simulated cluster. To continue as if you had fixed it:");
         console.say(&format!("  {}", printable(&command)));
     } else if sim.ends_with(".toml") {
-        console.say(&format!(
-            "kubectl does not reach a simulated cluster; to change it, edit {}",
-            printable(sim)
-        ));
+        console
+            .say(&format!("kubectl cannot reach a simulated cluster; to change it, edit {}", printable(sim)));
     }
 }
 
@@ -264,7 +262,7 @@ fn stay_until_end(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
             break;
         }
 
-        cli.console.say("kup waits for a command such as `kup approve`, and then continues the run");
+        cli.console.say("waiting for a command such as `kup approve` to continue the run");
         let Some(inputs) = stay::answers(&cli.context, &saved, signal::wait())? else { break };
         exit = match stay::carry_out(&cli.context, cli, key, saved, inputs) {
             Ok(exit) => exit,

@@ -41,6 +41,6 @@ pub(super) fn unknown_node(saved: &RunRecord, node: &str) -> Error {
     let nodes: BTreeSet<&str> = saved.plan().steps.iter().filter_map(|step| step.node.as_deref()).collect();
     let more = if nodes.len() > NAMED { ", ..." } else { "" };
     let named = nodes.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-    Error::usage(format!("run {} does nothing on a node `{node}`", saved.id()))
+    Error::usage(format!("run {} has no steps on node `{node}`", saved.id()))
         .hint(format!("it has steps on {named}{more}"))
 }

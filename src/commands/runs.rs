@@ -115,8 +115,8 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
     let saved = archive::pack(&cli.context, run, file)?;
     let file = file.display().to_string();
     cli.console.say(&format!("wrote run {} to `{}`", printable(saved.id()), printable(&file)));
-    cli.console.say("it contains the output of commands, so review it before you share it");
-    cli.console.say("the scripts of its playbook are not included; continue it on one machine only");
+    cli.console.say("it contains command output, so review it before sharing");
+    cli.console.say("the playbook's scripts are not included; continue the run on one machine only");
     Ok(Exit::Done)
 }
 

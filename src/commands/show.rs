@@ -15,7 +15,7 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let saved = RunRecord::open(&cli.context, run)?;
     if console.style != Style::Json {
         let header = &saved.recorded.header;
-        let begun = format!("begun {} by {} on {}", header.started, header.user, header.host);
+        let begun = format!("started {} by {} on {}", header.started, header.user, header.host);
         console.say(&one_line(&format!("run {}, {begun}", header.run)));
         console.say(&saved.cluster_line());
     }
@@ -30,7 +30,7 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     if let Some(incomplete) = saved.recorded.incomplete {
         console.say(&format!(
-            "the last {} bytes of the journal were not written to their end and do not count",
+            "the last {} bytes of the journal are an incomplete record and were ignored",
             incomplete.bytes
         ));
     }

@@ -140,7 +140,7 @@ fn print_for_person(
     let header = &saved.recorded.header;
     console.wrapped(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     console.wrapped(&saved.cluster_line());
-    let begun = one_line(&format!("run {}, begun {} by {}", header.run, header.started, header.user));
+    let begun = one_line(&format!("run {}, started {} by {}", header.run, header.started, header.user));
     console.wrapped(&format!("{DIM}{begun}{RESET}\n"));
     for line in Pools::of(saved).short_lines(layout) {
         console.result(&line);
@@ -155,7 +155,7 @@ fn print_for_person(
     for lines in [active_kinds(run), warnings.collect()] {
         rows.extend(lines.iter().take(MOST_LINES).map(|line| layout.line(line)));
         if lines.len() > MOST_LINES {
-            rows.push(format!("  and {} more; `kup status --verbose` has them", lines.len() - MOST_LINES));
+            rows.push(format!("  and {} more; see `kup status --verbose`", lines.len() - MOST_LINES));
         }
     }
     rows.extend(failure_rows(saved, layout, true));
@@ -173,7 +173,7 @@ fn print_for_person(
 fn note_about_copy(run: &Snapshot<'_>) -> Option<String> {
     match &run.saved.place {
         Place::Copy { namespace, .. } if !run.alive => Some(format!(
-            "this machine has only a copy of the run; add `--journal {namespace}` for its state"
+            "this machine has only a copy of the run; add `--journal {namespace}` for its current state"
         )),
         _ => None,
     }
@@ -188,7 +188,7 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     say(&saved.cluster_line());
     say(&format!("run {}", printable(&header.run)));
-    say(&one_line(&format!("begun {} by {} on {}", header.started, header.user, header.host)));
+    say(&one_line(&format!("started {} by {} on {}", header.started, header.user, header.host)));
     if let Some(time) = saved.recorded.times.last() {
         let simulated = if saved.is_simulated() { ", in simulated time" } else { "" };
         say(&format!("last event {}{simulated}", utc_time(*time, 0)));
@@ -201,8 +201,8 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     let took = took(saved.summary().end);
     say(&match saved.outcome() {
         Some(_) => format!("state: {} after {took}", warn_of_exceptions(saved, &state_text(saved))),
-        None if run.alive => format!("state: {word} since {took}"),
-        None => format!("state: interrupted while {word} after {took}: its kup process has ended"),
+        None if run.alive => format!("state: {word} for {took}"),
+        None => format!("state: interrupted while {word} after {took}: its kup process exited"),
     });
     if let Some(last) = saved.summary().decisions_about_run().next()
         && !last.why.is_empty()
@@ -257,20 +257,27 @@ fn print_waits(console: Console, run: &Snapshot<'_>) {
     if run.alive {
         for (gate, opens) in &state.awaited_windows {
             let key = one_line(plan.gate_key(*gate));
-            say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
+            say(&format!(
+                "  {YELLOW}…{RESET} {key} is waiting for the maintenance window, which opens {}",
+                one_line(opens)
+            ));
         }
     }
 
     for gate in &state.open_approvals {
         let question = plan.approvals.get(gate).map_or("", String::as_str);
-        say(&format!("  {YELLOW}?{RESET} {} asks: {}", one_line(plan.gate_key(*gate)), one_line(question)));
+        say(&format!(
+            "  {YELLOW}?{RESET} {} needs approval: {}",
+            one_line(plan.gate_key(*gate)),
+            one_line(question)
+        ));
     }
 
     for open in state.open_hooks().filter(|open| run.alive && !open.stopped) {
         let event = one_line(&plan.hooks[open.fired.hook as usize].text);
         let how = match open.waits.as_str() {
-            "" => "under way".to_string(),
-            waits => format!("waits: {}", one_line(waits)),
+            "" => "in progress".to_string(),
+            waits => format!("waiting: {}", one_line(waits)),
         };
         say(&format!("  {YELLOW}…{RESET} on {event}: {how}"));
     }
@@ -301,12 +308,12 @@ fn active_steps(run: &Snapshot<'_>) -> Vec<(StepId, String)> {
         // The lines about nodes name an abandoned step if it may have changed something.
         let is_running = matches!(state, StepState::Running { .. } | StepState::BackingOff { .. });
         let how = match (state, &*run.saved.state().step(id).reason) {
-            (StepState::Undoing, "") => "is being undone".to_string(),
-            (StepState::Undoing, reason) => format!("is being undone, and waits: {}", one_line(reason)),
+            (StepState::Undoing, "") => "undoing".to_string(),
+            (StepState::Undoing, reason) => format!("undoing, waiting: {}", one_line(reason)),
             _ if !is_running || run.is_abandoned() => continue,
-            (_, "") if run.alive => "under way".to_string(),
-            (_, "") => "was running; its node will be asked for the result".to_string(),
-            (_, reason) => format!("waits: {}", one_line(reason)),
+            (_, "") if run.alive => "in progress".to_string(),
+            (_, "") => "was running; kup will get the result from the node on resume".to_string(),
+            (_, reason) => format!("waiting: {}", one_line(reason)),
         };
         steps.push((id, how));
     }
@@ -329,9 +336,9 @@ fn count_steps(run: &Snapshot<'_>) -> String {
     for id in run.saved.plan().ids() {
         let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
         let word = match run.step_state(id) {
-            StepState::Waiting => "to do",
+            StepState::Waiting => "remaining",
             StepState::Running { .. } | StepState::BackingOff { .. } if run.is_abandoned() => "not finished",
-            StepState::Running { .. } | StepState::BackingOff { .. } => "under way",
+            StepState::Running { .. } | StepState::BackingOff { .. } => "in progress",
             StepState::Done => "done",
             StepState::Failed => "failed",
             StepState::Skipped if has_failed || is_left_out(run.saved, id) => "skipped",

@@ -116,7 +116,7 @@ impl Tally {
         if !plans.is_empty() {
             replace_plans(file, sources, plans)?;
             if console.style != Style::Json {
-                console.say(&format!("{}: {YELLOW}updated{RESET}: read the diff", printable(&name)));
+                console.say(&format!("{}: {YELLOW}updated{RESET}: review the diff", printable(&name)));
             }
         }
         Ok(())
@@ -190,7 +190,7 @@ fn print(console: Console, file: &str, line: usize, test: &str, misses: &[Miss])
     for Miss { line, expected, came, .. } in misses {
         console.result(&format!("  line {line}: {}", printable(expected)));
         for (i, came) in came.lines().enumerate() {
-            let mark = if i == 0 { "came: " } else { "      " };
+            let mark = if i == 0 { "got: " } else { "     " };
             console.result(&format!("    {mark}{}", printable(came)));
         }
     }

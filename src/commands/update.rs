@@ -63,8 +63,8 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
 /// Returns the packages of the command.
 fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
     if project.packages.is_empty() {
-        return Err(Error::usage("there is no package in this folder or above it")
-            .hint("add one with `kup add URL@TAG`; `kup upgrade` upgrades a cluster"));
+        return Err(Error::usage("no packages found in this directory or its parents")
+            .hint("add one with `kup add URL@TAG`; to upgrade a cluster, use `kup upgrade`"));
     }
 
     let mut chosen = BTreeMap::new();
@@ -75,11 +75,11 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
         };
         project.package(name)?;
         if reference.is_some() && (args.accept || args.restore) {
-            return Err(Error::usage("`--accept` and `--restore` keep the version")
-                .hint(format!("name only `{name}`")));
+            return Err(Error::usage("`--accept` and `--restore` cannot change the version")
+                .hint(format!("pass only `{name}`")));
         }
         if chosen.insert(name.to_string(), reference.map(str::to_string)).is_some() {
-            return Err(Error::usage(format!("the package `{name}` is named twice")));
+            return Err(Error::usage(format!("package `{name}` is listed twice")));
         }
     }
 
@@ -137,7 +137,7 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
         files.push(describe(change, name)?);
     }
     if plans.is_empty() {
-        plans.push("no plan of a playbook in this project changes".to_string());
+        plans.push("no playbook plans in this project are affected".to_string());
     }
 
     console.result(&match console.style {
@@ -148,7 +148,7 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
     for name in change.names() {
         for file in &change.old.package(name)?.accepted {
             let folder = change.shown(name);
-            console.warn_always(&format!("this discards your accepted change of `{folder}/{file}`"));
+            console.warn_always(&format!("this discards your accepted change to `{folder}/{file}`"));
         }
     }
     Ok(())
@@ -178,7 +178,7 @@ fn describe(change: &Change, name: &str) -> Result<String> {
 /// Asks, unless there is a `--yes`, and applies a change.
 pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Exit> {
     if !yes && !console.can_ask() {
-        return Err(Error::usage("there is no terminal to ask on, and `--yes` was not given")
+        return Err(Error::usage("cannot prompt without a terminal, and `--yes` was not given")
             .hint("nothing was changed; to make these changes, add `--yes`"));
     }
     console.confirm(yes, "Make these changes?")?;

@@ -65,13 +65,13 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
         let listener = TcpListener::bind(("127.0.0.1", port.unwrap_or(0))).await;
         let listener = listener.map_err(|e| {
             let port = port.map_or("a free port".to_string(), |port| format!("port {port}"));
-            Error::cannot(&format!("use {port}"), &e).hint("without `--port`, kup looks for a free port")
+            Error::cannot(&format!("use {port}"), &e).hint("without `--port`, kup picks a free port")
         })?;
         let address = listener.local_addr().map_err(|e| Error::cannot("start the server", &e))?;
 
         console.result(&format!("http://{address}/{key}/"));
         console.say(&saved.cluster_line());
-        console.say("open this page in a browser on this machine; Ctrl-C closes it, and the run continues");
+        console.say("open this URL in a browser on this machine; Ctrl-C stops the server but not the run");
 
         let cli = cli.clone();
         // An earlier run can be large, so read it only once.

@@ -17,7 +17,7 @@ use crate::cli::Cli;
 /// its failed `check versions`.
 pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<Vec<StepId>> {
     let found = preview(&cli.context, saved).unwrap_or_else(|error| {
-        cli.console.note(&one_line(&format!("kup cannot look for downgrades yet: {}", error.message)));
+        cli.console.note(&one_line(&format!("cannot check for downgrades yet: {}", error.message)));
         Vec::new()
     });
     let undone = found.iter().map(|downgrade| downgrade.step).collect();
@@ -39,11 +39,11 @@ pub(crate) fn print(cli: &Cli, saved: &RunRecord, without: &[String]) -> Result<
         let text = one_line(&format!("{} was downgraded to {components}", node.unwrap_or("the cluster")));
         let keep = node.and_then(|node| keep(saved, node, without));
         if can_repeat {
-            cli.console.warn_always(&format!("{text}, so kup upgrades it again"));
+            cli.console.warn_always(&format!("{text}, so kup will upgrade it again"));
         } else {
             let abort = Proposal::new(Remedy::Abort { why: "a new plan".to_string() }, "").line(saved);
-            let text = format!("{text}, and the plan of this run has no upgrade for it");
-            let hint = format!("to upgrade it, enter `{abort}`, and start again");
+            let text = format!("{text}, and this run's plan does not upgrade it");
+            let hint = format!("to upgrade it, run `{abort}` and start again");
             if running.contains(&node) && is_stuck(saved) {
                 let error = Error::new(Exit::Blocked, text).hint(hint);
                 return Err(keep.into_iter().fold(error, Error::hint));

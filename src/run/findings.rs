@@ -150,7 +150,7 @@ impl<'a> Findings<'a> {
             if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
         if command.is_reviewed {
             console.note(
-                "if you accept a finding or change a value, you get another plan, which needs a new review",
+                "accepting a finding or changing a value produces a different plan, which needs a new review",
             );
         }
 
@@ -210,7 +210,7 @@ fn print_budget_changes(cli: &Cli, planned: &Planned) {
     if commands.len() > 1 {
         // A note would wrap the command.
         console.say(&format!(
-            "{YELLOW}note{RESET}: this command changes all budgets that block drains: {}",
+            "{YELLOW}note{RESET}: this command changes all PDBs that block drains: {}",
             one_line(&commands.join(" && "))
         ));
     }
@@ -268,16 +268,16 @@ fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
                 Law::OneControlPlaneAtATime.name()
             ),
             Note::OnlyCanaries => {
-                format!("`canary` takes all of `{set}`, so nothing is left to go after the canaries")
+                format!("`canary` covers all of `{set}`, so no nodes remain after the canaries")
             }
             Note::Ungrouped(nodes) => {
                 let nodes = one_line(&nodes.join(", "));
-                format!("`{set}` has a group with an empty name for nodes that are in no other: {nodes}")
+                format!("`{set}` puts ungrouped nodes in a group with an empty name: {nodes}")
             }
             Note::NoneInText => {
                 let Place { file, line, .. } = place(&request.sources, *span);
                 format!(
-                    "`{set}` has no value, so the text in {}:{line} contains the word `none`; give it a value, or \
+                    "`{set}` has no value, so the string at {}:{line} contains the word `none`; give it a value, or \
                      write `if {set} != none {{ ... }}` around the step",
                     one_line(&file)
                 )

@@ -75,7 +75,7 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
     {
         all.retain(|command| others.iter().all(|other| other.remedy() != command.remedy()));
         for command in all.iter_mut().filter(|command| command.remedy() == first.remedy()) {
-            command.purpose.push_str(", or of another");
+            command.purpose.push_str(" (or another node)");
         }
     }
 
@@ -119,16 +119,16 @@ pub(crate) fn last_screen(
     let mut sentences = ending::effects(saved, past);
     let spent = run.time_spent();
     if spent.has_waited() && saved.is_over() {
-        sentences.push(format!("The whole run had {}.", spent.text()));
+        sentences.push(format!("Total time: {}.", spent.text()));
     }
     if !run.alive
         && let Some(node) = node_for_logs(saved)
     {
         let command = verb_for_person(&cli.context, saved, "logs");
-        sentences.push(format!("`{command}{node}` shows the full output."));
+        sentences.push(format!("See `{command}{node}` for the full output."));
     }
     if saved.is_over() {
-        sentences.push(format!("`{}` has the details.", verb_for_person(&cli.context, saved, "report")));
+        sentences.push(format!("See `{}` for details.", verb_for_person(&cli.context, saved, "report")));
     }
     if !sentences.is_empty() {
         lines.push(layout.wrap("", &sentences.join(" ")));
@@ -147,7 +147,7 @@ fn without_repeats(lines: Vec<String>) -> Vec<String> {
         let shown = if alike.len() > MOST_ALIKE { MOST_ALIKE - 1 } else { alike.len() };
         kept.extend_from_slice(&alike[..shown]);
         if shown < alike.len() {
-            kept.push(format!("  and {} more; `kup status --verbose` has them", alike.len() - shown));
+            kept.push(format!("  and {} more; see `kup status --verbose`", alike.len() - shown));
         }
     }
     kept
@@ -229,7 +229,7 @@ fn simulated_repair(saved: &RunRecord) -> Option<String> {
     let faulty = simulation::faulty_nodes(saved);
     let mut blamed = culprits::of_run(saved).into_iter().flat_map(|culprit| [culprit.name, culprit.blocks]);
     let node = blamed.find(|node| faulty.contains(node))?;
-    Some(format!("in the simulator, `kup runs repair {node}` does the repair"))
+    Some(format!("to simulate the repair, run `kup runs repair {node}`"))
 }
 
 fn print_last_screen(cli: &Cli, saved: &RunRecord) {
@@ -242,7 +242,7 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     let mut notes = work_for_others(saved);
     let warnings = warning_lines(saved).len();
     if warnings > 0 && !console.verbose {
-        notes.push(format!("The run has {}: see `kup status`.", count(warnings, "warning")));
+        notes.push(format!("The run logged {}; see `kup status`.", count(warnings, "warning")));
     }
     console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes, None)));
 }
@@ -291,11 +291,11 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
 
     let name = one_line(&file.to_string_lossy());
     let text = format!("`{name}` or one of its modules has changed since this run started");
-    cli.console.note(&format!("{text}, and the run keeps its old plan"));
+    cli.console.note(&format!("{text}; the run keeps its original plan"));
     // A new run cannot continue a rollback, and does not know the commands that still run after a crash.
     if saved.is_stopped() && !saved.state().rollback_started {
         let command = saved.options.complete(&args.words("run"));
         cli.console
-            .say(&format!("{CYAN}hint{RESET}: to use the new text, start a new run instead: `{command}`"));
+            .say(&format!("{CYAN}hint{RESET}: to use the new version, start a new run instead: `{command}`"));
     }
 }

@@ -86,8 +86,10 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
     };
 
     if is_yes {
-        let text =
-            format!("{DIM}Next time,{RESET} {CYAN}`{}`{RESET} {DIM}gives this answer.{RESET}", open.option());
+        let text = format!(
+            "{DIM}Next time, pass{RESET} {CYAN}`{}`{RESET} {DIM}to skip this question.{RESET}",
+            open.option()
+        );
         console.alarm(&layout.wrap("", &text));
     }
     if is_yes || open.is_needed {
@@ -117,12 +119,10 @@ fn entry_rows(layout: Layout, shown: &[Entry], others: &[Entry]) -> String {
     let with_data = others.iter().filter(|entry| entry.stands_out).count();
     let temporary = others.len() - with_data;
     if with_data > 0 {
-        lines.push(
-            layout.wrap("  ", &format!("{} may have data there", count(with_data, "more application"))),
-        );
+        lines.push(layout.wrap("  ", &format!("{} may have data there", count(with_data, "more workload"))));
     }
     if temporary > 0 {
-        let text = format!("probably only temporary files in {}", count(temporary, "application"));
+        let text = format!("probably only temporary files in {}", count(temporary, "workload"));
         lines.push(layout.wrap("  ", &text));
     }
     lines.push(String::new());

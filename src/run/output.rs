@@ -192,7 +192,7 @@ impl RunOutput {
         let text = match outcome {
             Outcome::Done => {
                 let is_unchanged = self.changes == 0 && !self.has_changed;
-                let because = if is_unchanged { ", because nothing had to be changed" } else { "" };
+                let because = if is_unchanged { ", already up to date" } else { "" };
                 let color = if saved.is_done_with_exceptions() { YELLOW } else { GREEN };
                 format!("{color}{}{RESET}: {changes} in {time}{because}", state_text(saved))
             }
@@ -210,7 +210,7 @@ impl RunOutput {
 
         let spent = saved.time_spent(summary.end);
         if spent.has_waited() || self.start > 0 {
-            say(&format!("time of the whole run: {}", spent.text()));
+            say(&format!("total time: {}", spent.text()));
         }
         if only_checks(saved.plan()) && console.style != Style::Human {
             say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));

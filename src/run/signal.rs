@@ -86,7 +86,7 @@ impl Interrupts {
         });
 
         if listens.recv().is_err() {
-            self.console.alarm("warning: signals cannot be handled; Ctrl-C will end kup at once");
+            self.console.alarm("warning: cannot install signal handlers; Ctrl-C will exit immediately");
         }
     }
 
@@ -131,7 +131,8 @@ impl Interrupts {
             self.send(HANG_UP);
             // If stderr is a file, the message can be read later.
             self.console.alarm(
-                "the terminal has hung up: no new steps start, and running steps finish; `kup status` shows the next command",
+                "the terminal hung up: running steps will finish, and no new ones will start; see `kup \
+                 status` for what to do next",
             );
         }
     }
@@ -151,14 +152,14 @@ impl Interrupts {
 fn what_follows(before: u32, terminated: bool) -> &'static str {
     match (before, terminated) {
         (0, false) => {
-            "stopping: no new steps start, and running steps finish. Press Ctrl-C again to cancel running \
-             steps where that is safe"
+            "stopping: running steps will finish, and no new ones will start. Press Ctrl-C again to cancel \
+             running steps where safe"
         }
         (0, true) => {
-            "stopping: no new steps start. Steps that still run in 10 seconds are cancelled where that is \
-             safe, and kup ends 10 seconds later"
+            "stopping: no new steps will start. Steps still running after 10 seconds are canceled where \
+             safe, and kup exits 10 seconds later"
         }
-        (1, _) => "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once",
-        _ => "leaving at once; `kup status` shows the next command",
+        (1, _) => "canceling running steps where safe. Press Ctrl-C again to exit immediately",
+        _ => "exiting immediately; see `kup status` for what to do next",
     }
 }

@@ -203,8 +203,8 @@ impl Console {
         if yes || self.can_ask() {
             return Ok(());
         }
-        Err(Error::usage("there is no terminal to ask on, and `--yes` was not given")
-            .hint(format!("look at `{look}` first, then add `--yes`")))
+        Err(Error::usage("cannot prompt without a terminal, and `--yes` was not given")
+            .hint(format!("review `{look}` first, then add `--yes`")))
     }
 
     /// Asks for confirmation, unless there is a `--yes`. Fails if the user does not agree.

@@ -18,56 +18,56 @@ impl Listener for Console {
             Notice::Diagnostics { sources, found } => self.diagnostics(sources, found),
             Notice::Tables(tables) => self.tables(tables),
             Notice::StoredTableUnusable { why } => {
-                self.warn_always(&format!("{why}; the run continues with the tables of this kup"))
+                self.warn_always(&format!("{why}; the run continues with this kup's data tables"))
             }
             Notice::TablesChanged => {
-                self.note("the tables are different now, and the run keeps those with which it has started")
+                self.note("the data tables have changed; the run keeps the ones it started with")
             }
             Notice::LastRunIsSimulated { real_run, cluster } => {
                 self.note(&format!("this run is simulated; the last real run is {real_run} on {cluster}"))
             }
             Notice::SimulatedRunIgnored { run } => self.note(&format!(
-                "the newer run {run} is simulated, so kup shows the real run that has not ended"
+                "the newer run {run} is simulated, so kup shows the unfinished real run"
             )),
             Notice::DamagedRunIgnored { run } => self.warn_always(&format!(
-                "the newer run {run} has an empty or damaged journal, so kup uses the run before it"
+                "the newer run {run} has an empty or damaged journal, so kup uses the previous run"
             )),
             Notice::UnreadableRunIgnored(error) => self.warn_always(&error.message),
             Notice::UnreadableRunKept { run } => {
-                self.say(&format!("{}: cannot be read, so it stays", printable(run)))
+                self.say(&format!("{}: cannot be read, so it was kept", printable(run)))
             }
             Notice::WaitsForSecrets { why } => self.alarm(&one_line(why)),
             Notice::RequestIgnored { why } => {
-                self.alarm(&format!("a command from another machine has no effect: {}", one_line(why)))
+                self.alarm(&format!("ignored a command from another machine: {}", one_line(why)))
             }
             Notice::RequestKept => {
-                self.say("no kup works on this run now: the next `kup run --key` carries this out")
+                self.say("no kup process is executing this run; the next `kup run --key` will apply this request")
             }
             Notice::SshWarning { text } => self.warn(text),
             Notice::PasswordNeeded { nodes } => self.alarm(&self.layout().wrap(
                 "",
                 &format!(
-                    "sudo asks for a password on {}. In a script, use `--sudo-password 'env(NAME)'`.",
+                    "sudo requires a password on {}. In a script, use `--sudo-password 'env(NAME)'`.",
                     one_line(&first_of(nodes))
                 ),
             )),
-            Notice::WrongPassword => self.alarm("sudo refused the password, try again"),
+            Notice::WrongPassword => self.alarm("sudo rejected the password, try again"),
             Notice::UnusedAnswer { line } => {
-                self.warn(&format!("the answer for `{line}` fits no command of the plan"))
+                self.warn(&format!("the answer for `{line}` matches no command in the plan"))
             }
             Notice::MissedFault { why } => self.warn(why),
             Notice::SimulatedCrash => {
                 self.end_run();
-                self.alarm("the simulated machine with kup has crashed (F42); continue with `kup resume`")
+                self.alarm("the simulated machine running kup crashed (F42); continue with `kup resume`")
             }
             Notice::RealRunWouldStop(error) => self.warn(&format!(
-                "on real machines, kup stops here: {}; {}",
+                "on real machines, kup would stop here: {}; {}",
                 error.message,
                 error.hints.join("; ")
             )),
             Notice::RebuildFailed { step, why, others } => self.alarm(&rebuild_failed(step, why, others)),
             Notice::BrokenLaw { sentence } => {
-                self.alarm(&format!("{RED}broken law{RESET}: {}", one_line(sentence)))
+                self.alarm(&format!("{RED}safety rule violated{RESET}: {}", one_line(sentence)))
             }
             Notice::Leftovers { lines, command, is_over } => {
                 for line in lines {
@@ -76,32 +76,32 @@ impl Listener for Console {
                 match command {
                     Some(command) if is_over => self.next(command),
                     Some(command) => {
-                        self.note(&one_line(&format!("to return what remains after this run: {command}")));
+                        self.note(&one_line(&format!("to clean up leftovers after this run: {command}")));
                     }
                     None => {}
                 }
             }
             Notice::Reconnecting { cluster } => self.say(&format!("cluster: {cluster}")),
             Notice::StoredOptionsUsed { options } => {
-                self.note(&one_line(&format!("using the options of the run: {}", options.join(" "))))
+                self.note(&one_line(&format!("using the run's options: {}", options.join(" "))))
             }
             Notice::StoredOptionsMissing { run, options } => self.warn_always(&format!(
-                "run {run} had {}; kup uses no stored option of another machine",
+                "run {run} used {}; kup does not reuse options stored by another machine",
                 options.join(", ")
             )),
             Notice::NewAddress { node, address } => {
-                self.note(&one_line(&format!("{node} has the new address {address}")))
+                self.note(&one_line(&format!("{node} has a new address: {address}")))
             }
-            Notice::LaterRun { text } => self.warn_always(&format!("since the start of this run, {text}")),
+            Notice::LaterRun { text } => self.warn_always(&format!("since this run started, {text}")),
             Notice::LaterRunsUnknown { why } => {
-                self.warn_always(&format!("cannot ask the cluster for later runs of other machines: {why}"))
+                self.warn_always(&format!("cannot check the cluster for later runs from other machines: {why}"))
             }
             Notice::SkewUnknown { why } => {
                 self.warn_always(&one_line(&format!("rolling back without a version skew check: {why}")))
             }
             Notice::WaitsForLock { why } => self.say(&one_line(why)),
             Notice::LockLost { to } => {
-                self.alarm(&format!("the lock of this cluster was taken by {}", printable(to)))
+                self.alarm(&format!("the cluster lock was taken over by {}", printable(to)))
             }
             Notice::ApprovalCode { code, question, key } => self.alarm(&format!(
                 "{YELLOW}code {code}{RESET} approves: {} ({})",
@@ -109,7 +109,7 @@ impl Listener for Console {
                 one_line(key)
             )),
             Notice::LogsIncomplete { why } => {
-                self.warn(&format!("the logs of this run are incomplete: {why}"))
+                self.warn(&format!("this run's logs are incomplete: {why}"))
             }
             Notice::NoSocketForRun { why } => {
                 self.say(&format!("other kup commands cannot control this run: {why}"))
@@ -119,14 +119,13 @@ impl Listener for Console {
             }
             Notice::TelemetryFailed { why } => self.warn(&format!("OpenTelemetry: {why}")),
             Notice::SimulationDoesNotNotify => {
-                self.say("the cluster is simulated, so kup silences no alerts and notifies no owners")
+                self.say("the cluster is simulated, so no alerts are silenced and no owners are notified")
             }
             Notice::NotSilenced { node, why } => {
-                self.warn_always(&format!("the alerts of {node} are not silenced: {why}"))
+                self.warn_always(&format!("could not silence alerts for {node}: {why}"))
             }
             Notice::UnknownOwner { namespace, annotation, owner } => self.warn_always(&format!(
-                "`{annotation}` of namespace {namespace} is `{owner}`, but the file of `--notify` \
-                 has no such owner"
+                "`{annotation}` on namespace {namespace} is `{owner}`, but the `--notify` file defines no such owner"
             )),
             Notice::OwnersNotNotified { namespace, why } => {
                 self.warn_always(&format!("the owners of namespace {namespace} were not notified: {why}"))
@@ -135,22 +134,22 @@ impl Listener for Console {
                 self.warn_always(&format!("the owners of the pods on {node} were not notified: {why}"))
             }
             Notice::NoWindowParameter => self
-                .warn("the playbook has no parameter `window`, so a run continues after its window closes"),
+                .warn("the playbook has no `window` parameter, so a run continues after its window closes"),
             Notice::PatchMayBeOld { why } => self.warn_always(why),
             Notice::ReleasesUnreadable { file, why } => {
                 self.warn_always(&format!("cannot read `{file}` from `releases`: {why}"))
             }
             Notice::GateWritten { file, version } => {
-                self.say(&format!("wrote `open = \"{version}\"` into `{}`; commit it", file.display()))
+                self.say(&format!("wrote `open = \"{version}\"` to `{}`; commit it", file.display()))
             }
-            Notice::ClusterBusy { cluster } => self.say(&format!("{cluster} waits: another kup works on it")),
+            Notice::ClusterBusy { cluster } => self.say(&format!("{cluster} is waiting: another kup process is working on it")),
             Notice::JobsUnknown => self.note(
-                "there is no kubeconfig, so use these manifests only for new Jobs: applied again, \
-                 they would close open waves",
+                "no kubeconfig found, so use these manifests only for new Jobs: reapplying them would \
+                 close open waves",
             ),
             Notice::NoVolumeForSnapshots => self.note(
-                "the playbook makes snapshots, and `jobs.snapshots` names no volume for them, so a \
-                 check will block each cluster; see `kup doc fleets`",
+                "the playbook takes snapshots, but `jobs.snapshots` sets no volume for them, so a check \
+                 will block every cluster; see `kup doc fleets`",
             ),
             Notice::NoCredentials { namespace, clusters } => {
                 self.note(&format!("namespace `{namespace}` has no Secret for {}", clusters.join(", ")))
@@ -164,8 +163,7 @@ fn rebuild_failed(step: &str, why: &str, others: usize) -> String {
     let why = one_line(why);
     let more = if others > 0 { format!(", and {others} more") } else { String::new() };
     format!(
-        "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` does not \
-         succeed again{more}: {why}\n  if you have changed the playbook's files, undo this; if not, run the \
+        "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` failed on replay{more}: {why}\n  if you changed the playbook's files, revert them; otherwise, run the \
          playbook from the start"
     )
 }

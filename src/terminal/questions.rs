@@ -21,10 +21,10 @@ impl PasswordSource for Console {
 
     fn sudo_password(&self) -> Result<String> {
         if !self.can_ask() {
-            return Err(Error::usage("there is no terminal to ask for the password of sudo")
-                .hint("say where it is: `--sudo-password 'env(NAME)'` or `--sudo-password 'file(PATH)'`"));
+            return Err(Error::usage("cannot prompt for the sudo password without a terminal")
+                .hint("pass it with `--sudo-password 'env(NAME)'` or `--sudo-password 'file(PATH)'`"));
         }
-        match self.ask_secret("password for sudo on the nodes: ") {
+        match self.ask_secret("sudo password for the nodes: ") {
             Some(text) if !text.is_empty() => Ok(text),
             Some(_) | None => Err(Error::usage("no password was given").hint("nothing was changed")),
         }
@@ -99,7 +99,7 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
             GivenValue { written: RawValue::Text(text), origin: Origin::Asked, folder: folder.to_path_buf() };
         match given.value(&param.ty) {
             Ok(_) => return Some(given),
-            Err(why) => console.alarm(&format!("{RED}no{RESET}: {}", printable(&why))),
+            Err(why) => console.alarm(&format!("{RED}invalid{RESET}: {}", printable(&why))),
         }
     }
 }

@@ -60,15 +60,15 @@ fn read_with_goals(cli: &Cli, file: &Path) -> Result<Fleet> {
 fn check_options(cli: &Cli) -> Result<()> {
     if cli.context.global.journal.is_some() {
         return Err(Error::usage("`--journal` is for single runs")
-            .hint("a fleet with `jobs` keeps its journals in the management cluster"));
+            .hint("a fleet with `jobs` stores its journals in the management cluster"));
     }
     if cli.context.global.context.is_some() {
-        return Err(Error::usage("`--context` selects one cluster, and a fleet has many")
-            .hint("each cluster can have its `context` in the file of the fleet"));
+        return Err(Error::usage("`--context` cannot be used with a fleet")
+            .hint("set `context` for each cluster in the fleet file"));
     }
     if cli.context.global.ask_sudo_password {
-        return Err(Error::usage("a fleet cannot ask for passwords")
-            .hint("say where the password is: `--sudo-password 'env(NAME)'`"));
+        return Err(Error::usage("a fleet cannot prompt for passwords")
+            .hint("pass the password with `--sudo-password 'env(NAME)'`"));
     }
     Ok(())
 }
@@ -85,8 +85,8 @@ fn check_options_of_jobs(cli: &Cli) -> Result<()> {
         ("--journal", journal.is_some()),
     ];
     match given.iter().find(|(_, is_given)| *is_given) {
-        Some((option, _)) => Err(Error::usage(format!("`{option}` has no effect on the pods of a fleet"))
-            .hint("give them files in their Secrets, and variables in `jobs.env`: see `kup doc fleets`")),
+        Some((option, _)) => Err(Error::usage(format!("`{option}` has no effect on a fleet's Jobs"))
+            .hint("pass files in their Secrets and variables in `jobs.env`; see `kup doc fleets`")),
         None => Ok(()),
     }
 }
@@ -94,7 +94,7 @@ fn check_options_of_jobs(cli: &Cli) -> Result<()> {
 /// Runs the waves on this machine. At the end, prints what waits.
 fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit> {
     if fleet.jobs.is_some() {
-        return Err(Error::usage("this fleet runs on Jobs, because its file has `jobs`")
+        return Err(Error::usage("this fleet runs as Jobs because its file sets `jobs`")
             .hint(format!("create them: {}", fleet::apply_command(&cli.context, &fleet))));
     }
     check_options(cli)?;
@@ -148,11 +148,11 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
 fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit> {
     let wave = fleet.wave(name)?;
     if !Progress::read(&cli.context, fleet)?.can_open(wave)? {
-        cli.console.say(&format!("the wave `{name}` is open already"));
+        cli.console.say(&format!("wave `{name}` is already open"));
         return Ok(Exit::Done);
     }
     fleet::open(&cli.context, fleet, wave)?;
-    cli.console.say(&format!("opened the wave `{name}`"));
+    cli.console.say(&format!("opened wave `{name}`"));
     if fleet.jobs.is_none() {
         cli.console.say(&format!("next: {}", command(&cli.context, fleet, fleet.action())));
     }

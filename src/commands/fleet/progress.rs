@@ -13,9 +13,9 @@ use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// The messages after the first signal and after further ones.
-const STOPPING: &str = "stopping: no other cluster starts, and running steps finish. Press Ctrl-C again \
-                        to cancel running steps where that is safe";
-const CANCELLING: &str = "cancelling the running steps where that is safe";
+const STOPPING: &str = "stopping: running steps will finish, and no more clusters will start. Press Ctrl-C \
+     again to cancel running steps where safe";
+const CANCELLING: &str = "canceling running steps where safe";
 
 /// Prints the progress, what waits, and the next commands.
 pub(super) fn print_progress(console: Console, progress: &Progress) {
@@ -35,7 +35,7 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
     }
     console.result(&table(&rows));
 
-    let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
+    let mut rows = vec![["cluster", "version", "target", "behind since", "why"].map(str::to_string)];
     rows.extend(progress.clusters().filter_map(drift_row));
     if rows.len() > 1 {
         console.result(&format!("\n{}", table(&rows)));
@@ -82,7 +82,7 @@ fn counts(clusters: &[ClusterLine]) -> String {
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
     let remark = |state| match clusters.iter().filter(|one| one.is_done_with_exceptions()).count() {
-        count @ 1.. if state == Done => format!(" ({count} without some nodes)"),
+        count @ 1.. if state == Done => format!(" ({count} with nodes excluded)"),
         _ => String::new(),
     };
     parts
@@ -124,7 +124,7 @@ pub(super) fn print_event(console: Console, event: WaveEvent<'_>) {
             Style::Human | Style::Plain => painted(cluster),
         }),
         WaveEvent::Soaking { wave, until } => {
-            say(format!("{wave} is done; the next one waits until {}", time(until)))
+            say(format!("{wave} is done; the next wave starts at {}", time(until)))
         }
         WaveEvent::SoakSkipped { wave } => say(format!("{wave} is done; a simulated fleet skips the soak")),
         WaveEvent::Stopping => console.alarm(STOPPING),

@@ -128,7 +128,7 @@ fn with_odd_space(why: Hinted, text: &str) -> Hinted {
     let has_one = |line: &str| line.split('#').next().unwrap_or_default().contains(is_odd_space);
     match text.lines().position(has_one).filter(|_| why.hints.is_empty()) {
         Some(index) => why.hint(&format!(
-            "line {} has a no-break space or another invisible character; write a plain space",
+            "line {} contains a non-breaking space or another invisible character; replace it with a regular space",
             index + 1
         )),
         None => why,
@@ -145,7 +145,7 @@ fn add_folder(inventory: &mut Inventory, folder: &Path) -> Result<()> {
             Ok(entries) => inventory.add(entries),
             Err(Hinted { message, hints }) => {
                 let why = [vec![message], hints].concat().join("; ");
-                inventory.skipped.push(format!("kup skips `{}`: {why}", path.display()));
+                inventory.skipped.push(format!("skipping `{}`: {why}", path.display()));
             }
         }
     }
@@ -155,12 +155,12 @@ fn add_folder(inventory: &mut Inventory, folder: &Path) -> Result<()> {
 /// Parses a file that the user has not named, so it can have any content.
 fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Vec<Entry>, Hinted> {
     if !path.is_file() {
-        return Err("it is not a plain file".to_string().into());
+        return Err("it is not a regular file".to_string().into());
     }
     let text = decode(file::read_at_most(path, MAX_BYTES).map_err(|e| reason(&e))?)?;
     let format = Format::of(path, &text);
     if format == Format::Yaml && !has_ending(path, &ENDINGS) && !has_ending(path, &[".ini"]) {
-        return Err("Ansible reads no YAML from a file with this ending".to_string().into());
+        return Err("Ansible does not read YAML from files with this extension".to_string().into());
     }
     let entries = parse(&text, format, earlier);
 
@@ -170,8 +170,8 @@ fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Ve
         return match entries {
             Ok(entries) if is_list_of_hosts(&name, &entries) => Ok(entries),
             _ => Err(Hinted::new(
-                "it has no group, and could contain a password",
-                "if it lists hosts, begin it with `[all]`",
+                "it has no groups and could contain a password",
+                "if it lists hosts, start it with `[all]`",
             )),
         };
     }
@@ -232,8 +232,7 @@ fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Re
     let find = |stem: &str| {
         ENDINGS.iter().map(|ending| folder.join(format!("{stem}{ending}"))).find(|path| path.exists())
     };
-    let encrypted =
-        |path: &Path| format!("`{}` is encrypted, so kup does not use its variables", path.display());
+    let encrypted = |path: &Path| format!("`{}` is encrypted, so its variables are ignored", path.display());
     // Ansible reads such a file with a plugin for SOPS.
     if let Some(path) = find(&format!("{name}.sops")) {
         notes.insert(encrypted(&path));
@@ -276,7 +275,7 @@ fn note_other_settings(inventory: &mut Inventory, folder: &Path) {
         let text = file::read_text(&file).unwrap_or_default();
         for setting in ["remote_user", "remote_port", "private_key_file", "ssh_args", "ssh_common_args"] {
             if text.lines().any(|line| line.starts_with(setting)) {
-                let advice = "use `--set` or your ssh configuration";
+                let advice = "use `--set` or your SSH config";
                 inventory.notes.insert(format!("kup does not read `{setting}` in ansible.cfg; {advice}"));
             }
         }

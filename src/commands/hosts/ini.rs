@@ -9,7 +9,7 @@ use super::pattern;
 
 /// Parses sections such as `[group]`, `[group:children]` and `[group:vars]`. They can name the groups of `earlier` files.
 pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, String> {
-    const SECTIONS: &str = "a section is `[NAME]`, `[NAME:children]` or `[NAME:vars]`";
+    const SECTIONS: &str = "expected `[NAME]`, `[NAME:children]` or `[NAME:vars]`";
     let mut group = UNGROUPED;
     let mut kind = "hosts";
     let mut defined = HashSet::new();
@@ -33,7 +33,7 @@ pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, Strin
             entries.push(Entry::Child { group: group.into(), child: child.into() });
         } else if kind == "vars" {
             let Some(entry) = variable(group, line) else {
-                return Err(in_line("a variable looks like `ansible_user=ops`"));
+                return Err(in_line("expected a variable such as `ansible_user=ops`"));
             };
             entries.push(entry);
         } else {
@@ -44,7 +44,7 @@ pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, Strin
     // The section of a group may come after its use, or in an earlier file.
     for (number, name) in used {
         if !defined.contains(name) && !earlier.groups.contains_key(name) {
-            return Err(format!("line {number} names a group that has no section of its own"));
+            return Err(format!("line {number} refers to an undefined group"));
         }
     }
     Ok(entries)
@@ -87,7 +87,7 @@ fn without_separate_comment(line: &str) -> &str {
 
 /// Parses a line such as `w1 ansible_host=10.0.0.1`.
 fn hosts(group: &str, line: &str) -> Result<Entry, String> {
-    const FORMAT: &str = "a host looks like `w1 ansible_host=10.0.0.1`, with closed quotes";
+    const FORMAT: &str = "expected a host such as `w1 ansible_host=10.0.0.1`, with balanced quotes";
     let words = shlex::split(without_comment(line)).unwrap_or_default();
     let (first, pairs) = words.split_first().filter(|(first, _)| !first.contains('=')).ok_or(FORMAT)?;
     let variable = |pair: &String| {

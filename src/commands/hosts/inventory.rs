@@ -102,8 +102,7 @@ impl Inventory {
         for (key, value) in variables {
             let before = host.variables.insert(key.clone(), value.clone());
             if key.starts_with("ansible_") && before.is_some_and(|before| text(&before) != text(value)) {
-                self.notes
-                    .insert(format!("{name} has two values of `{key}`; as in Ansible, the last one counts"));
+                self.notes.insert(format!("{name} sets `{key}` twice; as in Ansible, the last value wins"));
             }
         }
 
@@ -111,8 +110,8 @@ impl Inventory {
             if is_new {
                 host.variables.entry(PORT).or_insert(port.into());
             } else if host.variables.get(PORT).and_then(text).as_deref() != Some(port) {
-                let rule = "as in Ansible, it counts only where a host appears first";
-                self.notes.insert(format!("the port in `{name}:{port}` is not used; {rule}"));
+                let rule = "as in Ansible, only a host's first entry sets its port";
+                self.notes.insert(format!("the port in `{name}:{port}` is ignored; {rule}"));
             }
         }
 

@@ -66,15 +66,15 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     if args.match_nodes {
         match_nodes(cli, &mut hosts, &mut notes)?;
     } else if hosts.iter().any(|host| host.name.parse::<IpAddr>().is_ok()) {
-        let advice = "if their nodes have other names, add `--match-nodes`";
-        notes.insert(format!("some hosts have an address as their name; {advice}"));
+        let advice = "if their node names differ, add `--match-nodes`";
+        notes.insert(format!("some hosts are named by IP address; {advice}"));
     }
 
     // Write the hosts file.
     let config = ssh::config(hosts.iter().map(|host| &host.login).chain(&bastions)).map_err(mistake)?;
-    let mut text = String::from("# From an Ansible inventory. `kup doc hosts` explains this file.\n");
+    let mut text = String::from("# Generated from an Ansible inventory. See `kup doc hosts`.\n");
     if !config.is_empty() {
-        text += "# These hosts need this configuration of ssh, for example with `--ssh-config FILE`:\n";
+        text += "# These hosts need the following SSH config, e.g. with `--ssh-config FILE`:\n";
         for line in config.lines() {
             text += &format!("#   {line}\n");
         }
@@ -87,7 +87,7 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
         write_config(file, &config)?;
         next += &format!(" --ssh-config {}", shell_word(&file.to_string_lossy()));
     } else if !config.is_empty() {
-        let note = "ssh needs the bastion or the key of the inventory: add `--write-ssh-config ssh_config`";
+        let note = "the inventory sets a bastion or key that SSH needs: add `--write-ssh-config ssh_config`";
         notes.insert(note.into());
     }
 
@@ -97,7 +97,7 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     }
     if hosts.iter().any(|host| !host.roles.is_empty()) {
         let next = cli.context.global.complete(&next);
-        console.say(&format!("if you have saved this as hosts.toml, continue with: {next}"));
+        console.say(&format!("save this as hosts.toml, then run: {next}"));
     }
     Ok(Exit::Done)
 }
@@ -142,7 +142,7 @@ fn select(
         if is_member(&meanings) || (takes_all && !is_bastion) {
             match other_connection(&variables).map_err(of_host)? {
                 Some(other) => without_ssh
-                    .push(format!("{name} is left out, because its connection is `{other}` and not ssh")),
+                    .push(format!("{name} was skipped because its connection is `{other}`, not ssh")),
                 None => hosts.push(Host::new(&variables, &groups, &meanings, notes).map_err(of_host)?),
             }
         } else if !is_bastion {
@@ -152,7 +152,7 @@ fn select(
 
     if !outside.is_empty() {
         notes.insert(format!(
-            "left out, because they are in no group of the cluster: {}; `--all` keeps them",
+            "skipped hosts that are not in a cluster group: {}; use `--all` to include them",
             outside.join(", ")
         ));
     }
@@ -181,7 +181,7 @@ fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes
     } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
         let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
         notes.insert(format!(
-            "a group such as `nodes` can have any machine, so some hosts get no role; {advice}"
+            "a group such as `nodes` can contain any kind of machine, so some hosts have no role; {advice}"
         ));
     }
 }
@@ -194,7 +194,7 @@ fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSe
         }
     }
     if bastions.len() > 1 {
-        notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
+        notes.insert(format!("found several bastions; using {}", bastions[0].address));
     }
 }
 
@@ -202,14 +202,14 @@ fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSe
 fn no_host(inventory: &Inventory, without_ssh: &[String], bastions: &[Login]) -> Hinted {
     match without_ssh.first() {
         Some(why) => Hinted::new(
-            format!("it has no host that ssh reaches: {why}"),
-            "if ssh also leads to these hosts, add `--set ansible_connection=ssh`",
+            format!("it has no SSH hosts: {why}"),
+            "if these hosts are also reachable over SSH, add `--set ansible_connection=ssh`",
         ),
-        None if !bastions.is_empty() => "it has no host except for bastions".to_string().into(),
+        None if !bastions.is_empty() => "it contains only bastions".to_string().into(),
         None if !inventory.skipped.is_empty() => {
-            Hinted::new("it has no host", "the warnings show what kup has skipped")
+            Hinted::new("it has no hosts", "see the warnings for what was skipped")
         }
-        None => Hinted::new("it has no host", "lines that begin with `#` are comments"),
+        None => Hinted::new("it has no hosts", "lines that start with `#` are comments"),
     }
 }
 
@@ -312,10 +312,10 @@ fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> R
         }
 
         match fitting[..] {
-            [] => drop(notes.insert(format!("no node has the name or the address of {}", host.name))),
+            [] => drop(notes.insert(format!("no node matches the name or address of {}", host.name))),
             [node] => host.name = node.to_string(),
             ref several => {
-                let message = format!("host `{}` fits several nodes: {}", host.name, several.join(", "));
+                let message = format!("host `{}` matches several nodes: {}", host.name, several.join(", "));
                 let hint = "compare the inventory with `kubectl get nodes -o wide`, and check `--context`";
                 return Err(Error::usage(message).hint(hint));
             }
@@ -332,6 +332,7 @@ fn write_config(file: &Path, config: &str) -> Result<()> {
         return Ok(());
     }
     atomic_write::create(file, text.as_bytes(), 0o600).map_err(|e| {
-        Error::of_file(Exit::Usage, "write", file, &e).hint("name a new file; kup never replaces one")
+        Error::of_file(Exit::Usage, "write", file, &e)
+            .hint("choose a new file name; kup never overwrites a file")
     })
 }

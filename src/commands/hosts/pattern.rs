@@ -45,7 +45,8 @@ fn expand(pattern: &str) -> Result<Vec<String>, String> {
     let Some((head, rest)) = pattern.split_once('[') else { return Ok(vec![pattern.to_string()]) };
     let wrong = || {
         format!(
-            "`{pattern}` has no range such as `[1:3]`, `[01:10:2]` or `[a:f]` with at most {MAX_HOSTS} hosts"
+            "`{pattern}` is not a valid range; expected a range such as `[1:3]`, `[01:10:2]` or `[a:f]` \
+             with at most {MAX_HOSTS} hosts"
         )
     };
     let (range, tail) = rest.split_once(']').ok_or_else(wrong)?;

@@ -34,10 +34,10 @@ impl Login {
 
         for name in ["ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_extra_args"] {
             let words = shlex::split(&get(&[name])?.unwrap_or_default());
-            let words = words.ok_or(format!("a quote in `{name}` is not closed"))?;
+            let words = words.ok_or(format!("unclosed quote in `{name}`"))?;
             for option in login.add_options(words) {
                 notes.insert(format!(
-                    "`{option}` in `{name}` is not copied; if you need it, add it to your ssh configuration"
+                    "`{option}` in `{name}` is not copied; if you need it, add it to your SSH config"
                 ));
             }
         }
@@ -51,7 +51,7 @@ impl Login {
         let has_breaks = login.proxy.iter().chain(&login.keys).any(|text| text.contains(char::is_control));
         let has_spaces = !login.user.iter().chain([&login.address]).all(is_plain);
         if has_breaks || has_spaces {
-            let text = "its address or user has a space, or an option of ssh has several lines";
+            let text = "its address or user contains a space, or an SSH option spans several lines";
             return Err(text.to_string().into());
         }
         Ok(login)

@@ -15,7 +15,7 @@ pub(super) fn document(text: &str) -> Result<Variables, Hinted> {
     let mut documents = yaml::documents(text, Dialect::Ansible)?;
     documents.retain(|document| !document.is_null());
     if documents.len() > 1 {
-        return Err(Hinted::new("it has several YAML documents", "remove the `---` between them"));
+        return Err(Hinted::new("it contains several YAML documents", "remove the `---` between them"));
     }
     Ok(mapping(documents.pop().unwrap_or_default(), "the file")?)
 }
@@ -37,7 +37,7 @@ pub(super) fn parse(mut groups: Variables) -> Result<Vec<Entry>, String> {
 fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), String> {
     if !group.is_object() && !group.is_null() {
         entries.push(Entry::Skipped(format!(
-            "the group `{name}` must have entries such as `hosts:`, so kup skips it"
+            "the group `{name}` must have entries such as `hosts:`, so it was skipped"
         )));
         return Ok(());
     }
@@ -70,7 +70,7 @@ fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), St
     if !unknown.is_empty() {
         let unknown = unknown.join("`, `");
         entries.push(Entry::Skipped(format!(
-            "the group `{name}` has `{unknown}`; as in Ansible, only `hosts`, `children` and `vars` count"
+            "the group `{name}` contains `{unknown}`; as in Ansible, only `hosts`, `children` and `vars` are read"
         )));
     }
     Ok(())

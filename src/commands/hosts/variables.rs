@@ -26,16 +26,16 @@ pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<Str
     match resolve(variables, value, &mut references) {
         Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),
         None if references > MAX_REFERENCES => Err(Hinted::new(
-            format!("kup cannot compute `{name}`: it needs more than {MAX_REFERENCES} variables"),
+            format!("cannot resolve `{name}`: it references more than {MAX_REFERENCES} variables"),
             "check whether a variable refers to itself",
         )),
         None => Err(Hinted::new(
             format!(
-                "kup cannot compute `{name}`: it is encrypted, or needs more than plain variables without secrets"
+                "cannot resolve `{name}`: it is encrypted, or uses more than simple, non-secret variables"
             ),
             &format!(
-                "`--set {name}=VALUE` sets it for all hosts and the bastion, and VALUE can name a variable, as in \
-                 '{{{{ ip }}}}'; for one host, write it into host_vars/HOST.yml"
+                "`--set {name}=VALUE` sets it for all hosts and the bastion, and VALUE can reference a variable, as in \
+                 '{{{{ ip }}}}'; for one host, set it in host_vars/HOST.yml"
             ),
         )),
     }

@@ -8,7 +8,7 @@ use stdlib::inventory::{ClusterListing, destinations};
 /// Returns a hosts file with all nodes of a cluster. `destination` is written as for `--ssh`: `ops@InternalIP`.
 pub(super) fn of_cluster(cluster: &ClusterListing, destination: &str) -> Result<String> {
     let found = destinations(&cluster.nodes, destination).map_err(|why| Error::of(Exit::Usage, why))?;
-    let mut text = String::from("# The nodes of the cluster. `kup doc hosts` explains this file.\n");
+    let mut text = String::from("# Cluster nodes. See `kup doc hosts`.\n");
     for (node, ssh) in cluster.nodes.iter().zip(found) {
         text.push_str(&entry(&node.name, &ssh, &node.roles));
     }
@@ -17,7 +17,7 @@ pub(super) fn of_cluster(cluster: &ClusterListing, destination: &str) -> Result<
 
 /// Returns a hosts file for these ssh destinations. The name of a host is that of its machine: `web1` for `ops@web1`.
 pub(super) fn of_hosts(written: &[String]) -> Result<String> {
-    let mut text = String::from("# Hosts without Kubernetes. `kup doc hosts` explains this file.\n");
+    let mut text = String::from("# Hosts without Kubernetes. See `kup doc hosts`.\n");
     for destination in written {
         // A name cannot have the colons of an IPv6 address.
         let parts: Vec<&str> =
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_hosts_file_has_every_node_with_its_roles() {
-        let expected = "# The nodes of the cluster. `kup doc hosts` explains this file.\n\n\
+        let expected = "# Cluster nodes. See `kup doc hosts`.\n\n\
                         [[host]]\nname = \"cp1\"\nssh = \"ops@10.0.0.1\"\nroles = [\"control-plane\", \"etcd\"]\n\n\
                         [[host]]\nname = \"w1\"\nssh = \"ops@10.0.0.11\"\nroles = [\"worker\"]\n";
         assert_eq!(of_cluster(&cluster(), "ops@InternalIP").unwrap(), expected);

@@ -72,7 +72,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     }
     if rows.is_empty() {
         warn_of_old_tables(console);
-        console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
+        console.say("no newer version is known to kup; if one exists, pass it to `kup upgrade`");
         return Ok(Exit::Done);
     }
     if has_summary {
@@ -100,9 +100,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
 
     warn_of_old_tables(console);
     if !support.is_empty() && [ClusterKind::Eks, ClusterKind::Gke, ClusterKind::Aks].contains(&cluster.kind) {
-        console.note(
-            "the dates are those of the Kubernetes project; your provider can support a version for longer",
-        );
+        console.note("these are upstream support dates; your provider may support a version for longer");
     }
 
     let global = checked?;
@@ -127,7 +125,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
 /// Warns if the list may lack the newest release.
 fn warn_of_old_tables(console: Console) {
     if let Some(why) = missing_release(today()) {
-        console.warn(&format!("{why}; update kup, or its tables with `kup tables`"));
+        console.warn(&format!("{why}; update kup, or update its data tables with `kup tables`"));
     }
 }
 
@@ -215,7 +213,7 @@ impl Row {
         let distance =
             if self.minors == 0 { "patch".to_string() } else { count(self.minors as usize, "minor") };
         let verdict = match self.verdict {
-            "not_ready" => format!("{} to do first", count(self.reasons.len(), "thing")),
+            "not_ready" => format!("blocked by {}", count(self.reasons.len(), "issue")),
             "ready_with_warnings" => format!("ready with {}", count(self.reasons.len(), "warning")),
             word => word.replace('_', " "),
         };

@@ -29,11 +29,11 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
 
     if let Some(version) = version::in_settings(&command.args.set) {
         return Err(Error::usage("`kup upgrade` sets `target` itself")
-            .hint(format!("write the version after the command: `kup upgrade {}`", shell_word(version))));
+            .hint(format!("pass the version as an argument: `kup upgrade {}`", shell_word(version))));
     }
     // An empty variable in a script must not look like a finished upgrade.
     if command.yes || form.is_set() || command.key.is_some() || command.plan.is_some() {
-        return Err(Error::usage("no version was given").hint("`kup upgrade` lists the versions"));
+        return Err(Error::usage("no version was given").hint("`kup upgrade` lists the available versions"));
     }
     compile::open_project(Path::new("."))?;
     list::list(cli, &command.args)

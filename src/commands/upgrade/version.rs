@@ -47,8 +47,7 @@ pub(super) fn resolve(cli: &Cli, args: &RunArgs, key: Option<&str>) -> Result<Ru
     }
     let minor = wanted.minor();
     if let Some(day) = support_ended(minor, today()) {
-        let text =
-            format!("{minor} gets no more patches from the Kubernetes project: its support ended on {day}");
+        let text = format!("{minor} no longer receives upstream patches: its support ended on {day}");
         cli.console.warn(&text);
     } else if let Some(warning) = &target.warning {
         cli.console.warn(warning);
@@ -70,8 +69,8 @@ pub(super) fn with_target(args: &RunArgs, typed: &str, target: &Target) -> Resul
         if !compile::has_param(playbook, param) {
             let option = param.replace('_', "-");
             let path = playbook.path();
-            let message = format!("`--{option}` does not work with std/{name}, the playbook for {version}");
-            let hint = format!("leave it out; `kup doc {path}` shows the parameters and the way back");
+            let message = format!("`--{option}` is not supported by std/{name}, the playbook for {version}");
+            let hint = format!("remove it; see `kup doc {path}` for the parameters and rollback options");
             return Err(Error::usage(message).hint(hint));
         }
         form.options.push(param.to_string());

@@ -35,11 +35,11 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
     // but it still sends the foreign name.
     let host = sent(request, header::HOST).split(':').next().unwrap_or_default();
     if !["127.0.0.1", "localhost"].contains(&host) {
-        return (StatusCode::FORBIDDEN, "open the address that `kup watch` has printed\n").into_response();
+        return (StatusCode::FORBIDDEN, "open the URL printed by `kup watch`\n").into_response();
     }
     if request.method() != Method::GET {
         let allowed = [(header::ALLOW, "GET")];
-        return (StatusCode::METHOD_NOT_ALLOWED, allowed, "this page can only be read\n").into_response();
+        return (StatusCode::METHOD_NOT_ALLOWED, allowed, "this page is read-only\n").into_response();
     }
 
     match request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(key)) {
@@ -48,7 +48,7 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
             ([(header::CONTENT_TYPE, "text/javascript; charset=utf-8")], SCRIPT).into_response()
         }
         Some(_) | None => {
-            (StatusCode::NOT_FOUND, "open the whole address that `kup watch` has printed\n").into_response()
+            (StatusCode::NOT_FOUND, "open the full URL printed by `kup watch`\n").into_response()
         }
     }
 }

@@ -164,7 +164,7 @@ impl Progress {
 
         let mut rows: Vec<Row> = Vec::new();
         for (gate, opens) in &state.awaited_windows {
-            let text = format!("waits for its window, which opens {}", one_line(opens));
+            let text = format!("waiting for the maintenance window, which opens {}", one_line(opens));
             // Gates whose windows open at the same time share a row.
             if rows.iter().all(|row| row.text != text) {
                 rows.push(Row::new(
@@ -177,7 +177,7 @@ impl Progress {
         }
         for gate in &state.open_approvals {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
-            let text = format!("{YELLOW}asks: {}{RESET}", one_line(question));
+            let text = format!("{YELLOW}needs approval: {}{RESET}", one_line(question));
             let since = self.summary.approvals.get(gate).copied();
             rows.push(Row::new(Some((YELLOW, "?")), name_of_gate(plan, *gate), text, since));
         }
@@ -201,7 +201,7 @@ impl Progress {
                 && each.lanes_closed > 0
                 && each.lanes_opened == each.lanes_closed
             {
-                let text = format!("waits {} after the canaries", took(lanes.soak));
+                let text = format!("waiting {} after the canaries", took(lanes.soak));
                 return Some(Row::new(None, "soak".to_string(), text, None));
             }
         }
@@ -253,7 +253,7 @@ impl Progress {
             StepState::Running { .. } => (None, String::new()),
             StepState::Undoing => (None, "undo ".to_string()),
             StepState::BackingOff { until } => {
-                (Some((YELLOW, "!")), format!("again in {}: ", in_whole_seconds(until.saturating_sub(now))))
+                (Some((YELLOW, "!")), format!("retry in {}: ", in_whole_seconds(until.saturating_sub(now))))
             }
             _ => return None,
         };
