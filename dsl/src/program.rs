@@ -168,6 +168,30 @@ pub enum TaskBody {
 }
 
 /// The effects that a verb declares. The planner and the laws use only these declarations.
+///
+/// A `native task` declares a verb that is implemented in Rust. Its header accepts these clauses:
+///
+/// | Clause | Declares |
+/// | --- | --- |
+/// | `reads`, `changes node` (or `cluster`, `here`), `disrupts node`, `decides` | the [`Effect`] |
+/// | `gives TYPE` | the result type, which can be a record: `{ count: number, names: [string] }` |
+/// | `needs`, `ensures`, `follows`, `ends` | a [`Claim`], such as `drained(node) if kubelet in packages` |
+/// | `prepares` | that the verb only prepares other steps |
+/// | `preflight` | that the verb is also checked at plan time |
+/// | `long` | that the verb runs detached, and is polled |
+/// | `undo itself`, `undo none "reason" if ...`, `undo VERB ...` | the [`UndoClass`] |
+/// | `timeout`, `retry` | the default policy |
+/// | `kind WORD` | the [`Kind`], in snake case |
+/// | `argument command(line), guard(unless)` | a [`Role`] for each parameter that the planner reads |
+/// | `property WORD` | a [`Property`]; the clause can be repeated |
+/// | `takes 23s`, `takes 7s on control_plane` | the duration to estimate with, until a run has measured it |
+/// | `rights "get patch nodes", ...`, `rights none` | RBAC verbs and a resource, optionally `in NAMESPACE` |
+/// | `root "apt-get", ...` | the binaries that the verb runs as root |
+/// | `note "..."` | permissions that depend on the user's files |
+/// | `source "...", ...` | the documents and source files that the behavior is based on |
+///
+/// In a claim, `any` stands for any node. Ensuring a node fact, as in `ensures kubelet(node)`, means that
+/// the verb changes that fact.
 #[derive(Clone, Debug, Default)]
 pub struct Header {
     /// The things that the verb reads or changes.
