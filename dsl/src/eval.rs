@@ -158,7 +158,7 @@ fn slot<'v>(values: &'v [Value], id: u32, expr: &Expr) -> Result<&'v Value, Diag
 }
 
 fn not_yet(expr: &Expr) -> Diagnostic {
-    Problem::OutOfRange("this value is known only during the run").at(expr.span)
+    Problem::OutOfRange("this value is only known at run time").at(expr.span)
 }
 
 fn truth(expr: &Expr, env: &Env<'_>) -> Result<bool, Diagnostic> {
@@ -283,7 +283,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
         },
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
-            let is_empty = || Problem::OutOfRange("the location of the secret is empty").at(arg.span);
+            let is_empty = || Problem::OutOfRange("the secret's source is empty").at(arg.span);
             Value::Secret(Secret::of(func.entry().name, text).ok_or_else(is_empty)?)
         }
         Func::Label => match (env.it, value.as_text()) {

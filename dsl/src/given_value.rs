@@ -40,7 +40,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::Text => Ok(Value::Text(text.to_string())),
         Type::Path if trimmed.is_empty() => Err(wrong_type()),
         Type::Path if unquoted(trimmed).is_some() => {
-            Err(format!("the quotes in `{text}` would be part of the path; write it without them"))
+            Err(format!("the quotes in `{text}` would be part of the path; remove them"))
         }
         Type::Path => Ok(Value::Path(text.to_string())),
         Type::Version => written::version(text).map(Value::Version).map_err(|_| wrong_type()),
@@ -58,7 +58,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::Node => Ok(Value::Node(trimmed.to_string())),
         // This is probably an empty variable of a shell, and the playbook would do nothing.
         Type::Nodes if trimmed.is_empty() => {
-            Err("the set is empty; give the names of nodes, or write `[]` if no node is meant".to_string())
+            Err("the set is empty; list node names, or write `[]` for no nodes".to_string())
         }
         // A file can have each node on its own line.
         Type::Nodes => items(&trimmed.replace('\n', ",")).map(Value::Nodes),
@@ -83,14 +83,16 @@ fn is_nested(item: &Type, list: &str) -> bool {
 
 /// Describes a text that does not have the expected type.
 fn expected(text: &str, ty: &Type, example: &str) -> String {
-    format!("expected {}, found `{text}`; write for example `{example}`", ty.describe())
+    format!("expected {}, found `{text}`; try a value such as `{example}`", ty.describe())
 }
 
 fn parse_batch(text: &str, items: &[String]) -> Result<Value, String> {
     let size = |text: &String| BatchSize::from_value(&quantity(text).ok()?);
     match items.iter().map(size).collect::<Option<Vec<_>>>() {
         Some(sizes) if !sizes.is_empty() => Ok(Value::Batch(Batch(sizes))),
-        _ => Err(format!("expected a batch, found `{text}`; write for example `3`, `10%` or `[1, 5, 20%]`")),
+        _ => {
+            Err(format!("expected a batch, found `{text}`; try a value such as `3`, `10%` or `[1, 5, 20%]`"))
+        }
     }
 }
 
@@ -113,7 +115,7 @@ fn parse_nested(text: &str, ty: &Type) -> Result<Value, String> {
 /// quoted item can contain commas. The error message continues a sentence that starts with the text itself.
 fn items(text: &str) -> Result<Vec<String>, &'static str> {
     let mut rest = match text.strip_prefix('[') {
-        Some(inner) => inner.strip_suffix(']').ok_or("has a `[` without its `]`")?,
+        Some(inner) => inner.strip_suffix(']').ok_or("has an unclosed `[`")?,
         None => text,
     };
 
@@ -123,14 +125,14 @@ fn items(text: &str) -> Result<Vec<String>, &'static str> {
         rest = rest.trim_start();
         let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\''));
         let end = match quote {
-            Some(quote) => closing(rest, quote).ok_or("has a quote that is not closed")?,
+            Some(quote) => closing(rest, quote).ok_or("has an unclosed quote")?,
             None => rest.find(',').unwrap_or(rest.len()),
         };
         let (item, tail) = rest.split_at(end);
         let tail = tail.trim_start();
 
         match quote {
-            Some(_) => items.push(unquoted(item).ok_or("has quotes that cannot be read")?),
+            Some(_) => items.push(unquoted(item).ok_or("has invalid quoting")?),
             None if item.trim().is_empty() => {}
             None => items.push(item.trim().to_string()),
         }
@@ -138,7 +140,7 @@ fn items(text: &str) -> Result<Vec<String>, &'static str> {
         match tail.strip_prefix(',') {
             Some(tail) => rest = tail,
             None if tail.is_empty() => return Ok(items),
-            None => return Err("has text after a closing quote; put a comma between two items"),
+            None => return Err("has text after a closing quote; separate items with commas"),
         }
     }
 }
@@ -194,9 +196,9 @@ fn fields<'g, T>(
         let Some((_, ty)) = wanted.iter().find(|(known, _)| known == name) else {
             let hint = match crate::nearest(name, names()) {
                 Some(near) => format!("did you mean `{near}`?"),
-                None => format!("its fields are {}", name_list(names())),
+                None => format!("available fields are {}", name_list(names())),
             };
-            return Err(format!("there is no field `{name}`; {hint}"));
+            return Err(format!("unknown field `{name}`; {hint}"));
         };
         let value = read(value, ty).map_err(|why| format!("`{name}`: {why}"))?;
         if values.insert(name.to_string(), value).is_some() {
@@ -213,7 +215,7 @@ fn fields<'g, T>(
             (None, ty) => {
                 let example = ty.example();
                 let ty = ty.describe();
-                return Err(format!("the field `{name}` is missing, {ty}; for example `{name}: {example}`"));
+                return Err(format!("missing field `{name}` ({ty}), for example `{name}: {example}`"));
             }
         };
         record.insert(name.clone(), value);
@@ -222,8 +224,8 @@ fn fields<'g, T>(
 }
 
 /// The rejected text could be the secret itself, so the message does not repeat it.
-const NO_SECRET: &str = "a secret cannot be given as a value, because others could read it; write where kup can \
-                         find it: `env(NAME)`, `file(PATH)` or `command(LINE)`";
+const NO_SECRET: &str = "a secret cannot be passed as a literal, because other users could read it; \
+                         pass its source: `env(NAME)`, `file(PATH)` or `command(LINE)`";
 
 impl Secret {
     /// Parses `env(NAME)`, `file(PATH)` or `command(LINE)`. The text in parentheses can be quoted.

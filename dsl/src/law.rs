@@ -78,26 +78,26 @@ impl Law {
     /// Returns the law in one sentence.
     pub fn sentence(self) -> &'static str {
         match self {
-            Law::ControlPlaneFirst => "a worker gets a new minor version after every API server has it",
+            Law::ControlPlaneFirst => "workers move to a new minor version only after all API servers",
             Law::OneControlPlaneAtATime => {
-                "only one control plane node, or one member of etcd, is out of service at a time"
+                "only one control plane node or etcd member is out of service at a time"
             }
             Law::NoSkew => {
                 "no component is newer than an API server, and no kubelet is more than three minor \
                  versions older"
             }
-            Law::OneMinorAtATime => "an API server does not skip a minor version",
-            Law::SnapshotFirst => "a snapshot of etcd is complete before the first change to a control plane",
-            Law::DrainFirst => "a node is drained before a step interrupts its pods",
+            Law::OneMinorAtATime => "an API server never skips a minor version",
+            Law::SnapshotFirst => "an etcd snapshot is taken before the first control plane change",
+            Law::DrainFirst => "a node is drained before a step disrupts its pods",
             Law::Budget => {
                 "no more nodes are out of service than `batch` allows; a drained node is out of \
                  service until it is uncordoned or deleted"
             }
             Law::UndoOrSaySo => {
-                "with `on failure { rollback }`, each step has an undo or a reason why it needs \
-                 none; this is only a warning"
+                "with `on failure { rollback }`, every step has an undo or a reason for not needing one \
+                 (warning only)"
             }
-            Law::NeedsFirst => "what a task `needs` is ensured before it",
+            Law::NeedsFirst => "everything a task `needs` is ensured before it starts",
         }
     }
 }

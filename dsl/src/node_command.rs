@@ -36,7 +36,7 @@ fn refuse_other_spellings(line: &str) -> Result<(), String> {
     let others = ["{{node}}", "{node}", "{node.", "$node.internal_ip", "$node.external_ip"];
     match others.into_iter().find(|other| rest.contains(other)) {
         Some(other) => Err(format!(
-            "has `{other}`, which kup does not replace; write `${{node}}` or `${{node.internal_ip}}`"
+            "contains `{other}`, which kup does not interpolate; write `${{node}}` or `${{node.internal_ip}}`"
         )),
         None => Ok(()),
     }
@@ -48,24 +48,22 @@ fn value(written: &str, node: &str, facts: &dyn Facts) -> Result<String, String>
         None if matches!(written, "$node" | "${node}") => node.to_string(),
         Some(("node", name)) if fact(name).is_some() => match facts.fact(node, name) {
             Some(value) => value.to_string(),
-            None => return Err(format!("has `{written}`, but {node} has no known `{name}`")),
+            None => return Err(format!("uses `{written}`, but `{name}` is unknown for {node}")),
         },
         Some(("node", name)) => {
             let near = nearest(name, fact_names()).unwrap_or("internal_ip");
             return Err(format!(
-                "has `{written}`, which is not a fact of a node; did you mean `${{node.{near}}}`?"
+                "uses `{written}`, which is not a node fact; did you mean `${{node.{near}}}`?"
             ));
         }
         _ => {
-            return Err(format!(
-                "has `{written}`, but `node` is not a variable of the shell; write `${{node}}`"
-            ));
+            return Err(format!("uses `{written}`, but `node` is not a shell variable; write `${{node}}`"));
         }
     };
 
     // kup does not know the quotes around this place.
     if !is_plain(&value) {
-        return Err(format!("has `{written}`, but its value for {node} is not a plain word"));
+        return Err(format!("uses `{written}`, but its value for {node} is not shell-safe"));
     }
     Ok(value)
 }
@@ -84,7 +82,7 @@ fn with_last_word(line: &str, node: &str) -> Result<String, String> {
     } else {
         return Ok(format!("{line} '{}'", node.replace('\'', r"'\''")));
     };
-    Err(format!("ends with {end}, so the node cannot be its last word; remove that, or write `${{node}}`"))
+    Err(format!("ends with {end}, so the node name cannot be appended; remove that, or write `${{node}}`"))
 }
 
 /// Returns whether a text is one word for a shell, inside and outside of quotes.

@@ -32,7 +32,7 @@ fn share(text: &str) -> Result<u32, String> {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     let digits = |t: &str| t.bytes().all(|b| b.is_ascii_digit());
     if whole.is_empty() || !digits(whole) || !digits(part) || part.len() > 2 || text.ends_with('.') {
-        return Err("is not a percentage; write for example `10%` or `2.5%`".to_string());
+        return Err("is not a percentage; try a value such as `10%` or `2.5%`".to_string());
     }
     let hundredths = format!("{part:0<2}").parse::<u32>().ok();
     match (whole.parse::<u32>().ok(), hundredths) {

@@ -69,13 +69,13 @@ pub struct BadScript {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
     /// The module or file does not exist.
-    #[error("there is no such file")]
+    #[error("no such file")]
     NotFound,
     /// The file is not valid UTF-8.
-    #[error("it is not UTF-8 text")]
+    #[error("it is not valid UTF-8")]
     NotUtf8,
     /// The file is larger than the limit.
-    #[error("it has {bytes} bytes, and the limit is {limit}")]
+    #[error("it is too large ({bytes} bytes; the limit is {limit})")]
     TooLarge {
         /// The size of the file in bytes.
         bytes: u64,

@@ -434,7 +434,7 @@ serialize_as_text!(Version, Minor);
 
 /// The error for a text that is not a version. The message shows what a version looks like.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a version; a version looks like `v1.34.2`")]
+#[error("`{0}` is not a version; expected a version like `v1.34.2`")]
 pub struct NotAVersion(pub String);
 
 /// Parses a number of a version: digits only, without a sign or a leading zero.

@@ -56,7 +56,7 @@ pub(crate) fn is_taken(name: &str) -> bool {
 /// Returns all words of the language, grouped by kind.
 pub fn words() -> Vec<Word> {
     let word = |name: &'static str, kind: &'static str, doc: &str| Word { name, kind, doc: doc.to_string() };
-    let fact = |fact: &Fact| format!("a fact of a node: {}{}", fact.ty, fact_example(fact.name));
+    let fact = |fact: &Fact| format!("a node fact: {}{}", fact.ty, fact_example(fact.name));
     let mut all: Vec<Word> = KEYWORDS.0.iter().map(|(name, doc)| word(name, "word", doc)).collect();
     all.extend(Type::NAMED.map(|(name, ty)| word(name, "type", &format!("for example `{}`", ty.example()))));
     all.extend(Func::ALL.map(Func::entry).map(|entry| word(entry.name, "function", entry.doc)));
@@ -64,7 +64,9 @@ pub fn words() -> Vec<Word> {
     all.extend(CONSTANTS.0.iter().map(|(name, doc)| word(name, "constant", doc)));
     all.extend(FACTS.iter().map(|entry| word(entry.name, "fact", &fact(entry))));
     all.extend(OPTIONS.iter().map(|entry| word(entry.name, "option", entry.doc)));
-    all.extend(LAWS.iter().map(|name| word(name, "law", "a law; `allow` lifts it, with a reason")));
+    all.extend(
+        LAWS.iter().map(|name| word(name, "law", "a safety rule; `allow LAW \"reason\"` disables it")),
+    );
     all
 }
 
@@ -81,6 +83,6 @@ mod tests {
             assert!(all[..i].iter().all(|w| (w.name, w.kind) != (word.name, word.kind)), "{word:?} twice");
         }
         let runtime = all.iter().find(|word| word.name == "runtime").unwrap();
-        assert_eq!(runtime.doc, "a fact of a node: string, for example `containerd://1.7.27`");
+        assert_eq!(runtime.doc, "a node fact: string, for example `containerd://1.7.27`");
     }
 }

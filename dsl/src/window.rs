@@ -67,7 +67,7 @@ fn unknown_zone(text: &str, zone: &str) -> WindowError {
     let why = format!("unknown time zone `{zone}`");
     let Some(near) = similar_zone(zone) else {
         let hint =
-            "name a place such as `America/Los_Angeles`, or `UTC`; `timedatectl list-timezones` lists all";
+            "use an IANA name such as `America/Los_Angeles`, or `UTC`; see `timedatectl list-timezones`";
         return error_in(text, zone, why, hint);
     };
 
@@ -93,14 +93,14 @@ impl Window {
             Some((hours, zone)) if !days.is_empty() => {
                 (hours.trim_end().trim_end_matches(','), zone.trim_matches(['(', ')']))
             }
-            _ => return Err(error_in(text, text, "this is not a maintenance window".to_string(), FORM)),
+            _ => return Err(error_in(text, text, "invalid maintenance window".to_string(), FORM)),
         };
 
         let days = read_days(days).map_err(|day| unknown_day(text, day))?;
 
         let Some((from, to)) = read_hours(hours) else {
-            let hint = "write hours and minutes of the 24-hour clock, for example `22:00-05:00`";
-            return Err(error_in(text, hours, format!("`{hours}` is not a range of hours"), hint));
+            let hint = "use 24-hour times, for example `22:00-05:00`";
+            return Err(error_in(text, hours, format!("`{hours}` is not a time range"), hint));
         };
         if from == to {
             let hint = "a whole day is `00:00-24:00`";
@@ -333,18 +333,12 @@ mod tests {
         };
         let error = |part: &str, why: &str| (part.to_string(), why.to_string());
         assert_eq!(wrong("Sat 02:00-05:00"), error("Sat 02:00-05:00", "this window has no time zone"));
-        assert_eq!(wrong("weekends"), error("weekends", "this is not a maintenance window"));
+        assert_eq!(wrong("weekends"), error("weekends", "invalid maintenance window"));
         assert_eq!(wrong("Mon,Smt 02:00-05:00 UTC"), error("Smt", "`Smt` is not a day"));
         assert_eq!(wrong("Sat,,Sun 02:00-05:00 UTC"), error("Sat,,Sun", "`Sat,,Sun` is not a day"));
-        assert_eq!(wrong("Sat 2-5 UTC"), error("2-5", "`2-5` is not a range of hours"));
-        assert_eq!(
-            wrong("Sat 02:00-25:00 UTC"),
-            error("02:00-25:00", "`02:00-25:00` is not a range of hours")
-        );
-        assert_eq!(
-            wrong("Sat 24:00-03:00 UTC"),
-            error("24:00-03:00", "`24:00-03:00` is not a range of hours")
-        );
+        assert_eq!(wrong("Sat 2-5 UTC"), error("2-5", "`2-5` is not a time range"));
+        assert_eq!(wrong("Sat 02:00-25:00 UTC"), error("02:00-25:00", "`02:00-25:00` is not a time range"));
+        assert_eq!(wrong("Sat 24:00-03:00 UTC"), error("24:00-03:00", "`24:00-03:00` is not a time range"));
         assert_eq!(wrong("Sat 02:00-02:00 UTC"), error("02:00-02:00", "`02:00-02:00` is empty"));
         let zone = Window::parse("Sat 02:00-05:00 Europe/Berln").unwrap_err();
         assert_eq!((zone.at, zone.hint.as_str()), (16..28, "did you mean `Europe/Berlin`?"));

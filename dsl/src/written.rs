@@ -123,7 +123,7 @@ fn times(number: &str, unit: u64) -> Result<u64, &'static str> {
         digits.parse::<u64>().ok().and_then(|digits| digits.checked_mul(unit)).ok_or("is too long")?;
     let scale = u32::try_from(fraction.len()).ok().and_then(|places| 10_u64.checked_pow(places));
     let scale =
-        scale.filter(|scale| scaled.is_multiple_of(*scale)).ok_or("has a fraction of a millisecond")?;
+        scale.filter(|scale| scaled.is_multiple_of(*scale)).ok_or("is more precise than a millisecond")?;
     Ok(scaled / scale)
 }
 

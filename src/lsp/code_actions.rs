@@ -48,7 +48,7 @@ impl Workspace {
             && let Some(edit) = changed(document, &self.fixed(document))
         {
             actions.push(CodeAction {
-                title: "apply all certain fixes".to_string(),
+                title: "apply all safe fixes".to_string(),
                 kind: Some(all),
                 edit: Some(edits(document, vec![edit])),
                 ..CodeAction::default()
@@ -85,7 +85,7 @@ fn includes(general: &CodeActionKind, kind: &CodeActionKind) -> bool {
 /// Describes a fix.
 fn title(was: &str, is: &str) -> String {
     match (one_line(was), one_line(is)) {
-        (was, is) if was.is_empty() && is.is_empty() => "correct the white space".to_string(),
+        (was, is) if was.is_empty() && is.is_empty() => "fix whitespace".to_string(),
         (was, is) if was.is_empty() => format!("write `{is}`"),
         (was, is) if is.is_empty() => format!("remove `{was}`"),
         (was, is) => format!("write `{is}` instead of `{was}`"),
@@ -150,6 +150,6 @@ mod tests {
     fn a_fix_says_what_it_does() {
         assert_eq!(title("drian", "drain"), "write `drain` instead of `drian`");
         assert_eq!(title("use std/etcd\n", ""), "remove `use std/etcd`");
-        assert_eq!(title("\t", "  "), "correct the white space");
+        assert_eq!(title("\t", "  "), "fix whitespace");
     }
 }

@@ -97,7 +97,7 @@ fn answer(workspace: &Workspace, request: Request) -> Response {
         "textDocument/documentSymbol" => reply(request, |asked| Ok(workspace.symbols(asked))),
         "textDocument/semanticTokens/full" => reply(request, |asked| Ok(workspace.semantic_tokens(asked))),
         method => {
-            let unknown = format!("kup does not know `{method}`");
+            let unknown = format!("unknown method `{method}`");
             Response::new_err(request.id, ErrorCode::MethodNotFound as i32, unknown)
         }
     }

@@ -264,7 +264,7 @@ impl<'a> Checker<'a> {
         if param.role == Some(ParamRole::Window) {
             problem.hints = vec!["write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string()];
         } else if param.ty == Type::Batch && matches!(attachment.point, Point::Verb(_)) {
-            problem.hints = vec!["a batch counts whole nodes, so set it `at outage`".to_string()];
+            problem.hints = vec!["`batch` applies to whole nodes, so set it in `at outage`".to_string()];
         }
         self.found.push(problem);
     }
@@ -347,7 +347,7 @@ fn missing_verb_hint(program: &Program, name: &str, is_verb: bool, calls: &[&Ste
         return format!("did you mean `at stage {name}`?");
     }
     if is_verb {
-        return "no step calls this verb; if that is right, add `allow no-match \"reason\"`".into();
+        return "no step calls this verb; if that is intended, add `allow no-match \"reason\"`".into();
     }
 
     // The words after a verb can be its arguments, as in `install kubelet`.

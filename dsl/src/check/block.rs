@@ -262,7 +262,7 @@ impl<'a> Checker<'a> {
             ("abort", _) => Some(OnFailure::Abort),
             (_, argument) => {
                 let span = argument.map_or(written.span, |(_, span)| span);
-                self.report(Problem::NotLiteral("the argument of a handler"), span);
+                self.report(Problem::NotLiteral("a handler argument"), span);
                 None
             }
         }

@@ -285,7 +285,7 @@ impl<'a> Checker<'a> {
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);
         }
-        let why = "is not a version; a version looks like `v1.34.2`, a minor version like `v1.34`";
+        let why = "is not a version; expected a version like `v1.34.2` or a minor version like `v1.34`";
         Err(Problem::invalid(text, why).at(span))
     }
 
@@ -353,7 +353,7 @@ impl<'a> Checker<'a> {
     pub(super) fn joined(&mut self, frame: &Frame<'a>, values: &[ast::Expr], want: &Type) -> Checked {
         let [_, second, ..] = values else { return self.expr(frame, &values[0], Some(want)) };
         if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
-            let hint = "a comma joins the elements of a list; between two arguments, write only a space";
+            let hint = "commas separate list items; separate arguments with a space";
             return Err(wrong_value(want, "a second value", second.span).only_hint(hint));
         }
         fit(self.list(frame, values, ast::span_of(values), Some(want))?, want)
@@ -422,7 +422,7 @@ impl<'a> Checker<'a> {
             return Ok(());
         }
 
-        let known = if func == Func::Hops { "only the name `to`" } else { "no argument with a name" };
+        let known = if func == Func::Hops { "only `to` by name" } else { "no named arguments" };
         let of = &format!("`{text}`");
         let hint = &format!("`{text}` takes {known}");
         Err(Problem::UnknownArgument { name: self.text(name), of, hint }.at(name))
@@ -441,7 +441,7 @@ impl<'a> Checker<'a> {
     fn named_nodes(&mut self, frame: &Frame<'a>, names: &[ast::Expr], span: Span) -> Checked {
         let names = names.iter().map(|name| self.expr(frame, name, Some(&Type::Text))).collect();
         let nodes = Expr { kind: ExprKind::Call(Func::Nodes, self.all(names)?), ty: Type::Nodes, span };
-        self.in_time(frame, &nodes, "the name of a node")?;
+        self.in_time(frame, &nodes, "a node name")?;
         Ok(nodes)
     }
 
@@ -474,7 +474,7 @@ impl<'a> Checker<'a> {
         let is_of_node =
             key.any(&mut |part| matches!(part.kind, ExprKind::It | ExprKind::Call(Func::Label, _)));
         if !is_of_node || matches!(key.ty.bare(), Type::Nodes | Type::List(_) | Type::Record(_)) {
-            let expected = "a fact or a label of the nodes";
+            let expected = "a node fact or label";
             let found = &key.ty.describe();
             let example = "groups(workers, label(\"rack\"))";
             return Err(Problem::WrongType { expected, found, example }.at(key.span));
@@ -522,9 +522,9 @@ impl<'a> Checker<'a> {
             let (left, right) = (&left.ty.describe(), &right.ty.describe());
             let problem = Problem::WrongOperands { op: op.sign(), left, right }.at(span);
             if is_kernel {
-                return Err(
-                    problem.only_hint("`kernel` is a text; compare `kernel_version`, such as with `v5.13`")
-                );
+                return Err(problem.only_hint(
+                    "`kernel` is a string; use `kernel_version` to compare with a version like `v5.13`",
+                ));
             }
             return Err(problem);
         };
@@ -539,7 +539,7 @@ impl<'a> Checker<'a> {
         let right = match self.set_or_list(frame, right) {
             Err(_) if is_text => {
                 let hint =
-                    format!("for a part of a text, write `contains({whole}, {})`", self.text(left.span));
+                    format!("to test for a substring, write `contains({whole}, {})`", self.text(left.span));
                 return Err(Problem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
             }
             right => right?,

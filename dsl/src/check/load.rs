@@ -194,7 +194,7 @@ impl Loaded {
 
     fn cannot_be_based(&mut self, path: &str, span: Option<Span>, error: &LoadError) {
         let why = match error {
-            LoadError::NotFound if path.starts_with("std/") => "kup ships no such playbook".to_string(),
+            LoadError::NotFound if path.starts_with("std/") => "no such built-in playbook".to_string(),
             error => error.to_string(),
         };
         let problem =
@@ -262,7 +262,7 @@ impl Loaded {
     fn cannot_use(&mut self, span: Span, error: &LoadError) {
         let path = self.sources.slice(span);
         let why = match error {
-            LoadError::NotFound if path.starts_with("std/") => "kup ships no such module".to_string(),
+            LoadError::NotFound if path.starts_with("std/") => "no such built-in module".to_string(),
             error => error.to_string(),
         };
         let problem = Problem::UnknownModule { path, why: &why }.at(span);

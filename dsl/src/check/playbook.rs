@@ -69,7 +69,7 @@ impl<'a> Checker<'a> {
                 ast::Item::On { event, block } => {
                     let handler = self.handler(module, *event, block);
                     if on_failure.is_some() {
-                        self.duplicate("handler of", *event);
+                        self.duplicate("handler for", *event);
                     }
                     on_failure = on_failure.or(handler);
                 }

@@ -72,7 +72,7 @@ impl<'a> Checker<'a> {
         let mut names: Vec<String> = Vec::new();
         for item in &self.root().ast.items {
             let ast::Item::Test(test) = item else { continue };
-            let name = self.plain(&test.name, "the name of a test").unwrap_or_default();
+            let name = self.plain(&test.name, "a test name").unwrap_or_default();
             if names.contains(&name) {
                 self.report(Problem::Duplicate { what: "test", name: &name }, test.name.span);
             }
@@ -153,12 +153,12 @@ impl<'a> Checker<'a> {
     fn hosts(&mut self, hosts: &[ast::Expr]) -> (String, Span) {
         let mut names: Vec<String> = Vec::with_capacity(hosts.len());
         for host in hosts {
-            let Some(name) = self.plain(host, "the name of a host") else { continue };
+            let Some(name) = self.plain(host, "a hostname") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
                 self.report(Problem::Duplicate { what: "host", name: &name }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
-                self.report(Problem::invalid(&name, "is not the name of a host"), host.span);
+                self.report(Problem::invalid(&name, "is not a valid hostname"), host.span);
             }
             names.push(name);
         }
@@ -166,12 +166,12 @@ impl<'a> Checker<'a> {
     }
 
     fn answer(&mut self, answer: &'a ast::Answer) -> Option<Answer> {
-        let line = self.plain(&answer.line, "a command line in a test");
-        let output = self.plain(&answer.output, "the output of a command in a test");
+        let line = self.plain(&answer.line, "a command in a test");
+        let output = self.plain(&answer.output, "command output in a test");
         let options = self.options("answer", &answer.options);
         let exit = match options.get(EXIT.name) {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
-                self.report(Problem::OutOfRange("an exit code is a number from 0 to 255"), answer.line.span);
+                self.report(Problem::OutOfRange("the exit code must be between 0 and 255"), answer.line.span);
                 0
             }),
             _ => 0,
@@ -182,7 +182,7 @@ impl<'a> Checker<'a> {
                 *status as u16
             }
             Some(_) => {
-                let rule = "`status` is a number from 100 to 599, and only for an answer to a URL";
+                let rule = "`status` must be between 100 and 599, and only applies to a URL";
                 self.report(Problem::OutOfRange(rule), answer.line.span);
                 0
             }
@@ -264,7 +264,7 @@ impl<'a> Checker<'a> {
                 let value = self.joined(&Frame::default(), written, &params[index].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
-                    self.report(Problem::NotLiteral("the value of a parameter in a test"), whole);
+                    self.report(Problem::NotLiteral("a parameter value in a test"), whole);
                 }
             }
 
@@ -291,14 +291,14 @@ impl<'a> Checker<'a> {
         let condition = match expect {
             Expect::Plan(text) => Condition::Plan(self.plain(text, "a plan")?, text.span),
             Expect::Changes(number) => Condition::Changes(self.number(*number)),
-            Expect::Failure(text) => Condition::Failure(self.plain(text, "the message of a failure")?),
+            Expect::Failure(text) => Condition::Failure(self.plain(text, "a failure message")?),
             Expect::RunOutcome(word, message) => {
                 let message = match message {
                     None => ExpectedMessage::Anything,
                     Some(code) if matches!(code.kind, ast::ExprKind::Word) => {
                         ExpectedMessage::Code(self.text(code.span).to_string())
                     }
-                    Some(text) => ExpectedMessage::Text(self.plain(text, "the message of the outcome")?),
+                    Some(text) => ExpectedMessage::Text(self.plain(text, "an outcome message")?),
                 };
                 Condition::RunOutcome(variant(self.text(*word))?, message)
             }
@@ -338,9 +338,11 @@ impl<'a> Checker<'a> {
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
             let problem = Problem::UnknownVerb(&words).at(steps.step.span);
-            self.found.push(problem.suggest(&words, names.chain(outcomes)).hint(
-                "the outcome of the run is `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
-            ));
+            self.found.push(
+                problem.suggest(&words, names.chain(outcomes)).hint(
+                    "valid outcomes are `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
+                ),
+            );
             return None;
         };
 
@@ -356,9 +358,10 @@ impl<'a> Checker<'a> {
         // `mistake` is the reason why no step of a plan can match, if there is one.
         let has_node = task.params.iter().any(|p| p.name == "node" || p.name == "on");
         let mistake = match task.body {
-            TaskBody::Steps { .. } if !args.is_empty() => {
-                Some(format!("`{}` consists of steps, and a plan does not show its arguments", task.name))
-            }
+            TaskBody::Steps { .. } if !args.is_empty() => Some(format!(
+                "`{}` is a task with steps, so its arguments do not appear in the plan",
+                task.name
+            )),
             TaskBody::Native if node.is_some() && !has_node => {
                 Some(format!("`{}` does not run on a node", task.name))
             }
@@ -473,7 +476,7 @@ impl<'a> Checker<'a> {
         match quantity(text) {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
-                self.report(Problem::invalid(text, "is not a count; write for example `3`"), span);
+                self.report(Problem::invalid(text, "is not a count; expected a number such as `3`"), span);
                 0
             }
         }

@@ -75,7 +75,7 @@ impl<'a> Checker<'a> {
         let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
         let question = self.expr(frame, question, Some(&ty));
         let question = self.keep(question);
-        self.must_be_in_time(frame, question.as_ref(), "the question of an `approve`");
+        self.must_be_in_time(frame, question.as_ref(), "an approval question");
         question
     }
 
@@ -180,7 +180,7 @@ impl<'a> Checker<'a> {
             }
             None if name.starts_with(char::is_alphabetic) => {
                 self.report(
-                    Problem::invalid(name, "must be a duration such as `30m`, or a parameter of this type"),
+                    Problem::invalid(name, "must be a duration such as `30m`, or a duration parameter"),
                     span,
                 );
                 Timeout::Fixed(1)
@@ -193,7 +193,7 @@ impl<'a> Checker<'a> {
     fn duration(&mut self, span: Span) -> u64 {
         let text = self.text(span);
         let problem = match quantity(text) {
-            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be longer than 0"),
+            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be greater than 0"),
             Ok(Value::Duration(ms)) => return ms,
             Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
             Ok(_) => Problem::invalid(text, "is not a duration"),
@@ -213,7 +213,10 @@ impl<'a> Checker<'a> {
         let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
         let (min, max) = backoff.map_or(BACKOFF, |(min, max)| (self.duration(min), self.duration(max)));
         if let Some((first, last)) = backoff.filter(|_| min > max) {
-            self.report(Problem::OutOfRange("the first delay is longer than the last one"), first.to(last));
+            self.report(
+                Problem::OutOfRange("the initial delay is longer than the maximum delay"),
+                first.to(last),
+            );
         }
         Retry { times, min, max: max.max(min) }
     }

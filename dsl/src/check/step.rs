@@ -276,9 +276,9 @@ impl<'a> Checker<'a> {
         let open: Vec<&str> =
             open.filter(|(p, g)| p.default.is_none() && g.is_none()).map(|(p, _)| p.name.as_str()).collect();
         let takes = match takes {
-            0 => "no argument".to_string(),
-            1 => "only one argument".to_string(),
-            takes => format!("only {takes} arguments"),
+            0 => "no positional arguments".to_string(),
+            1 => "only one positional argument".to_string(),
+            takes => format!("only {takes} positional arguments"),
         };
         match open.as_slice() {
             [name] => Problem::NamedOnly { task: &task.name, name }.at(span),
@@ -321,10 +321,10 @@ impl<'a> Checker<'a> {
 /// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
 fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
     if let Some(line) = POLICIES.doc(name) {
-        return Some(format!("write it as a line of the block: `{{ {line} }}`"));
+        return Some(format!("set it in the step's block: `{{ {line} }}`"));
     }
     let hint = match name {
-        "register" => "`let` names the result of a step: `let NAME = STEP`",
+        "register" => "bind a step's result with `let`: `let NAME = STEP`",
         "ignore_errors" => IGNORE_ERRORS,
         "force" if known.contains(&"unmanaged") => {
             "to evict pods without a controller, write `unmanaged=delete`"

@@ -80,7 +80,7 @@ impl<'a> Checker<'a> {
                     if !self.loaded.names_playbook(m, *path) {
                         let mut problem = Problem::NotInAModule("playbook").at(*path);
                         problem.hints =
-                            vec!["remove this line, and the file can extend each playbook".to_string()];
+                            vec!["remove this line to use the file with any playbook".to_string()];
                         self.found.push(problem);
                     }
                     continue;

@@ -45,9 +45,9 @@ impl<'a> Checker<'a> {
 
         // The hint shows how to write a value of the wanted type. In a `where`, the word is probably a string.
         let hint = match want {
-            Some(Type::Text | Type::Path) => format!("write strings in quotes: `\"{name}\"`"),
-            _ if frame.it => format!("write strings in quotes: `\"{name}\"`"),
-            Some(Type::Node) => format!("a node by its name is `first(nodes(\"{name}\"))`"),
+            Some(Type::Text | Type::Path) => format!("strings must be quoted: `\"{name}\"`"),
+            _ if frame.it => format!("strings must be quoted: `\"{name}\"`"),
+            Some(Type::Node) => format!("to select a node by name, write `first(nodes(\"{name}\"))`"),
             Some(Type::Nodes) => {
                 format!("the sets are `nodes`, `control_plane`, `workers`, `etcd` and `nodes(\"{name}\")`")
             }
@@ -63,13 +63,13 @@ impl<'a> Checker<'a> {
         if fact(name).is_some()
             && let Some((node, ..)) = node
         {
-            return Some(format!("write a fact with its node: `{node}.{name}`"));
+            return Some(format!("qualify the fact with its node: `{node}.{name}`"));
         }
         if let Some(constant) = synonyms::CONSTANTS.translate(name) {
             return Some(format!("write `{constant}`"));
         }
         if let Some(line) = POLICIES.doc(name).filter(|_| name != "name") {
-            return Some(format!("write it in the block after the step: `{{ {line} }}`"));
+            return Some(format!("set it in the step's block: `{{ {line} }}`"));
         }
         if RESERVED.contains(&name) {
             return Some(format!("`{name}` is a keyword and has no value"));
@@ -89,11 +89,11 @@ impl<'a> Checker<'a> {
         // The defaults of tasks are checked before the scopes are built.
         let is_step =
             !is_value && self.scopes.get(frame.module).is_some_and(|scope| scope.keys().any(is_verb));
-        is_step.then(|| format!("`{word}` begins a step; write the step on a separate line"))
+        is_step.then(|| format!("`{word}` starts a new step; move it to a separate line"))
     }
 }
 
 /// Returns the hint for a name that probably belongs to the shell, to `dpkg-query` or to the `values` of `write file`.
 fn keep_in_text(name: &str) -> String {
-    format!("to keep it in a text, write `\\${{{name}}}`; or declare a parameter: `param {name}: TYPE`")
+    format!("escape it as `\\${{{name}}}`, or declare a parameter: `param {name}: TYPE`")
 }

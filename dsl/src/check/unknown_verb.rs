@@ -15,7 +15,8 @@ use super::step::word;
 use super::{Checker, Verbs};
 
 /// The hint for `ignore_errors` of Ansible.
-pub(super) const IGNORE_ERRORS: &str = "end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`";
+pub(super) const IGNORE_ERRORS: &str =
+    "append `|| true` to the command, or continue with the other nodes: `on failure { continue failures=2 }`";
 
 impl<'a> Checker<'a> {
     /// Explains words that are not a verb. `leading` is the number of plain words at the start of the step.
@@ -39,7 +40,7 @@ impl<'a> Checker<'a> {
             let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
             let whole = [&[verb], args.as_slice()].concat().join(" ");
             let instead = format!("write `{whole}`");
-            let problem = Problem::foreign("a step has no parentheses", instead);
+            let problem = Problem::foreign("steps are called without parentheses", instead);
             // With several arguments, it is not certain which of them need a name.
             let sure = args.len() <= 1 && self.scopes[frame.module].contains_key(verb);
             return problem.at(values[0].span).replace(sure.then_some(&whole));
@@ -97,7 +98,7 @@ impl<'a> Checker<'a> {
         let near = near.filter(|near| !(starts_several && longer_verbs.contains(near)));
         if near.is_none() && !longer_verbs.is_empty() {
             let hint = format!(
-                "verbs that begin with `{}`: {}",
+                "verbs that start with `{}`: {}",
                 typed[..good_words].join(" "),
                 name_list(longer_verbs)
             );
@@ -108,7 +109,8 @@ impl<'a> Checker<'a> {
         if near.is_none()
             && let Some(line) = TEST_LINES.doc(typed[0])
         {
-            return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
+            return unknown(1, spans[0])
+                .only_hint(format!("this is only valid in a `test`, for example `{line}`"));
         }
         let lines = POLICIES.names().chain(TEST_LINES.names());
         let problem = unknown(named_words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
@@ -207,19 +209,19 @@ fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Di
     let (what, instead, fix) = match typed {
         ["for" | "foreach" | "loop" | "while" | "with_items", ..] => {
             let fix = (typed.get(2) == Some(&"in")).then_some("each");
-            ("a loop over nodes is an `each`", "write `each node in workers { ... }`", fix)
+            ("loops are written with `each`", "write `each node in workers { ... }`", fix)
         }
         ["wait" | "sleep"] if has_values => {
-            let what = "`soak` waits for a time, and `wait until` for a command";
+            let what = "use `soak` to sleep, or `wait until` to poll a command";
             (what, "write `soak 10m` or `wait until \"LINE\"`", None)
         }
         ["elif" | "elsif" | "elseif" | "else_if" | "else-if", ..] => {
-            ("a second condition is an `else if`", "write `else if CONDITION { ... }`", Some("else if"))
+            ("conditions are chained with `else if`", "write `else if CONDITION { ... }`", Some("else if"))
         }
         ["fi" | "end" | "done" | "endif" | "then" | "do", ..] => {
-            ("a block starts with `{` and ends with `}`", "remove it", None)
+            ("blocks are delimited by `{` and `}`", "remove it", None)
         }
-        ["ignore_errors", ..] => ("kup does not ignore a failed step", IGNORE_ERRORS, None),
+        ["ignore_errors", ..] => ("failed steps cannot be ignored", IGNORE_ERRORS, None),
         _ => return None,
     };
     Some(Problem::foreign(what, instead).at(first).replace(fix))

@@ -61,11 +61,11 @@ impl Analysis {
                 let own = model.tasks().iter().filter(|task| task.module == path);
                 let lines: Vec<String> =
                     own.map(|task| format!("- `{}`: {}\n", task.name, first_sentence(&task.doc))).collect();
-                format!("verbs of `{path}`:\n\n{}", lines.concat())
+                format!("verbs in `{path}`:\n\n{}", lines.concat())
             }
             Meaning::Fact => {
                 let fact = code(&format!("{word}: {}", fact(word)?));
-                format!("{fact}\na fact of a node, read when the plan is made{}", fact_example(word))
+                format!("{fact}\na node fact, read at plan time{}", fact_example(word))
             }
             Meaning::Set => format!("{}\n{}", code(&format!("{word}: nodes")), Set::named(word)?.doc()),
             Meaning::Constant => CONSTANTS.doc(word)?.to_string(),

@@ -17,11 +17,11 @@ impl Analysis {
     pub fn renamable(&self, byte: usize) -> Result<Span, RenameError> {
         let refuse = |why: String| Err(RenameError(why));
         let Some(reference) = self.reference(byte) else {
-            return refuse("there is no name here".to_string());
+            return refuse("nothing to rename here".to_string());
         };
         let word = self.model.sources.slice(reference.span);
         let Some(declared) = self.declaration(reference.meaning) else {
-            return refuse(format!("`{word}` is a word of the language"));
+            return refuse(format!("`{word}` is a reserved name"));
         };
         let path = self.model.sources.path(declared.file);
         if declared.file != FILE {
@@ -50,13 +50,13 @@ impl Analysis {
         let verb = self.reference(byte).is_some_and(|r| matches!(r.meaning, Meaning::Verb(_)));
         let good = if verb { name.split(' ').all(is_name) } else { is_name(name) };
         if !good {
-            return refuse(format!("`{name}` is not a name: a name has letters, digits, `_` and `-`"));
+            return refuse(format!("`{name}` is not a valid name; use letters, digits, `_` and `-`"));
         }
         let mut places = self.references(span.start as usize);
         places.sort_by_key(|place| place.start);
         places.dedup();
         if places.iter().any(|place| place.file != FILE) {
-            return refuse("another file uses this name, too".to_string());
+            return refuse("this name is also used in another file".to_string());
         }
         let old = self.text();
         let mut text = String::with_capacity(old.len());
@@ -76,7 +76,7 @@ impl Analysis {
             model.diagnostics.iter().filter(|d| d.severity == Severity::Error).count()
         };
         if errors(&new) > errors(&self.model) || meanings(&new) != meanings(&self.model) {
-            return refuse(format!("`{name}` already has another meaning here"));
+            return refuse(format!("`{name}` is already defined here"));
         }
         Ok(places)
     }

@@ -56,7 +56,7 @@ pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Found) {
 fn only_servers(set: &Expr) -> Option<&'static str> {
     match &set.kind {
         ExprKind::Set(Set::ControlPlane) => Some("control plane nodes"),
-        ExprKind::Set(Set::Etcd) => Some("the members of etcd"),
+        ExprKind::Set(Set::Etcd) => Some("etcd members"),
         ExprKind::Where(of, _) | ExprKind::Binary(Op::Sub, of, _) => only_servers(of),
         ExprKind::Call(Func::Rest | Func::First, of) => only_servers(of.first()?),
         ExprKind::Binary(Op::Add, left, right) => only_servers(right).and(only_servers(left)),
@@ -125,7 +125,7 @@ mod tests {
         steps(
             "each node in etcd batch=3 { drain }",
             expect![[r#"
-                3:25 `3` warning K1003 the members of etcd always run one at a time, so `batch` has no effect
+                3:25 `3` warning K1003 etcd members always run one at a time, so `batch` has no effect
                     remove `batch`
                 ok
             "#]],

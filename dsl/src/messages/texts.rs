@@ -22,24 +22,23 @@ impl Problem<'_> {
                     problem
                 }
             }
-            Problem::MissingClose => error(code::K0102, "a `}` is missing")
+            Problem::MissingClose => error(code::K0102, "unclosed `{`")
                 .label("this block is never closed")
                 .hint("add a `}` where the block ends"),
             Problem::StrayClose => error(code::K0103, "unmatched `}`")
                 .label("no block is open here")
                 .hint("remove it, or add the `{` that is missing above"),
-            Problem::UnclosedString => error(code::K0104, "the closing quote is missing")
+            Problem::UnclosedString => error(code::K0104, "unterminated string")
                 .label("this string is never closed")
-                .hint("add a `\"` on the same line; put a string with several lines into `\"\"\"`"),
-            Problem::StepAtTopLevel(word) => error(
-                code::K0105,
-                format!("`{word}` is a step, and steps are not allowed at the top level of a file"),
-            )
-            .label("a step outside of every stage")
-            .hint("put steps into a stage: `stage NAME { ... }`"),
+                .hint("add a closing `\"` on this line, or use `\"\"\"` for a multi-line string"),
+            Problem::StepAtTopLevel(word) => {
+                error(code::K0105, format!("step `{word}` is not allowed at the top level of a file"))
+                    .label("not inside a stage")
+                    .hint("move it into a stage: `stage NAME { ... }`")
+            }
             Problem::UnknownItem(word) => {
-                error(code::K0105, format!("unknown item `{word}`")).label("no item starts with this").hint(
-                    "a file contains `use`, `playbook`, `param`, `stage`, `task`, `on`, `at`, `set`, \
+                error(code::K0105, format!("unknown item `{word}`")).label("not a top-level keyword").hint(
+                    "a file can contain `use`, `playbook`, `param`, `stage`, `task`, `on`, `at`, `set`, \
                      `hosts` and `test`",
                 )
             }
@@ -50,109 +49,104 @@ impl Problem<'_> {
                      ends, gives, prepares, preflight, undo, long, timeout, retry, kind, argument, \
                      property, takes, rights, root, note and source",
                 ),
-            Problem::InvalidClause { word, doc } => {
-                error(code::K0106, format!("`{word}` does not accept this"))
-                    .label("not one of its values")
-                    .hint(format!("`{word}`: {doc}"))
-            }
+            Problem::InvalidClause { word, doc } => error(code::K0106, format!("invalid value for `{word}`"))
+                .label("invalid value")
+                .hint(format!("`{word}`: {doc}")),
             Problem::NotAClaim(word) => {
-                error(code::K0106, format!("a task made of steps has no clause `{word}`"))
-                    .label("not one of its clauses")
-                    .hint("its clauses are needs, ensures and ends; kup sees the rest in its steps")
+                error(code::K0106, format!("the `{word}` clause is not allowed on a task with steps"))
+                    .label("not allowed here")
+                    .hint("only needs, ensures and ends are allowed; kup infers the rest from the steps")
             }
             Problem::InvalidQuantity { text, why } => {
-                error(code::K0107, format!("`{text}` {why}")).label("not a valid value")
+                error(code::K0107, format!("`{text}` {why}")).label("invalid value")
             }
             Problem::TooDeep => error(code::K0108, "brackets are nested too deeply")
-                .label("one level too many")
+                .label("nesting limit exceeded")
                 .hint("move the inner part into a task"),
             Problem::TooLong => error(code::K0109, "this expression is too long")
                 .label("too many parts")
                 .hint("split it into smaller parts"),
             Problem::UnknownEscape(text) => error(code::K0110, format!("unknown escape `\\{text}`"))
                 .label("a backslash starts an escape")
-                .hint("escapes are `\\n`, `\\t`, `\\\"`, `\\\\` and `\\$`"),
+                .hint("valid escapes are `\\n`, `\\t`, `\\\"`, `\\\\` and `\\$`"),
             Problem::InvalidInterpolation(text) => {
-                error(code::K0111, format!("`{text}` is not a valid `${{...}}`"))
+                error(code::K0111, format!("invalid interpolation `{text}`"))
                     .label("`${` starts an expression")
                     .hint("write `${name}`, or `\\$` for a dollar sign")
             }
             Problem::ForeignSyntax { what, instead } => {
-                error(code::K0112, what).label("not the syntax of kup").hint(instead)
+                error(code::K0112, what).label("not kup syntax").hint(instead)
             }
-            Problem::OddSpace => warning(code::K0112, "this character is not a plain space")
-                .label("for a shell, this is a part of a word")
-                .hint("write a plain space, or remove it"),
+            Problem::OddSpace => warning(code::K0112, "this character is not an ASCII space")
+                .label("the shell treats this as an ordinary character")
+                .hint("replace it with an ASCII space, or remove it"),
             Problem::OddQuotes => warning(code::K0112, "these are typographic quotes")
-                .label("for a shell, this is a part of a word")
-                .hint("write plain quotes: `'`"),
-            Problem::OddDash => warning(code::K0112, "this dash does not begin an option")
-                .label("for a shell, this is a part of a word")
+                .label("the shell treats this as an ordinary character")
+                .hint("use straight quotes: `'`"),
+            Problem::OddDash => warning(code::K0112, "this dash is not an ASCII hyphen")
+                .label("the shell treats this as an ordinary character")
                 .hint("write `-` or `--`"),
-            Problem::TemplateInString(name) => {
-                warning(code::K0112, "kup does not replace `{{ }}` in a string")
-                    .label("not the syntax of kup")
-                    .hint(format!("write `${{{name}}}`"))
-            }
+            Problem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
+                .label("not kup syntax")
+                .hint(format!("write `${{{name}}}`")),
             Problem::NotReplaced { written, name, is_raw } => {
-                let place = if is_raw { " in a string with `\"`, and not with `\"\"\"`" } else { "" };
-                warning(code::K0112, format!("kup does not replace `{written}` in this command"))
-                    .label("the shell does not know this value")
+                let place = if is_raw { " in a `\"` string; `\"\"\"` strings are raw" } else { "" };
+                warning(code::K0112, format!("`{written}` is not interpolated in this command"))
+                    .label("passed to the shell unchanged")
                     .hint(format!("write `${{{name}}}`{place}"))
             }
             Problem::Binary => {
-                error(code::K0113, "this is not a text file").hint("give the path of a `.kup` file")
+                error(code::K0113, "this is not a text file").hint("pass the path to a `.kup` file")
             }
             Problem::TooLarge { bytes, limit } => {
-                error(code::K0114, format!("the file has {bytes} bytes, and the limit is {limit}"))
+                error(code::K0114, format!("the file is too large ({bytes} bytes; the limit is {limit})"))
             }
             Problem::Empty => error(code::K0115, "the file is empty")
-                .hint("begin with `playbook \"what it does\"` and a `stage`"),
+                .hint("start with `playbook \"what it does\"` and a `stage`"),
             Problem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
-                .hint("give the path of a `.kup` file that you can read"),
+                .hint("check the path and the file's permissions"),
             // K02: names
             Problem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
-                .label("no verb begins with this")
-                .hint("`kup doc verbs` lists the verbs; `use` imports the verbs of a module"),
+                .label("no such verb")
+                .hint("`kup doc verbs` lists all verbs; `use` imports a module's verbs"),
             Problem::UnknownName { name, hint } => {
                 error(code::K0202, format!("unknown name `{name}`")).label("not defined here").hint(hint)
             }
             Problem::UnknownArgument { name, of, hint } => {
                 error(code::K0203, format!("{of} has no argument `{name}`"))
-                    .label("not one of its arguments")
+                    .label("unknown argument")
                     .hint(hint)
             }
             Problem::UnknownType(name) => {
                 error(code::K0204, format!("unknown type `{name}`")).label("not a type").hint(format!(
-                    "types are {}, `a | b`, `[T]`, `{{ name: T }}` and `T?`",
+                    "valid types are {}, `a | b`, `[T]`, `{{ name: T }}` and `T?`",
                     joined(type_names(), str::to_string)
                 ))
             }
             Problem::UnknownStage { name, known } => error(code::K0205, format!("unknown stage `{name}`"))
-                .label("no stage has this name")
+                .label("no such stage")
                 .hint(format!("the stages are {known}")),
             Problem::UnknownModule { path, why } => {
-                let problem = error(code::K0206, format!("cannot use `{path}`: {why}"))
-                    .label("this module cannot be loaded");
+                let problem = error(code::K0206, format!("cannot import `{path}`: {why}"))
+                    .label("failed to load this module");
                 if path.starts_with("lib/") {
                     problem.hint(
-                        "`kup add URL@TAG` adds a package to lib/ and kup.lock; `--path` gives the \
-                     folder of a library",
+                        "`kup add URL@TAG` adds a package to lib/ and kup.lock; `--path` adds a library \
+                         directory",
                     )
                 } else if !path.starts_with('.') && !path.starts_with("std/") {
                     problem.hint(format!(
-                        "write `./{path}` for a file in the same folder; `--path` gives the folder of a \
-                     library"
+                        "write `./{path}` for a file in the same directory; `--path` adds a library directory"
                     ))
                 } else {
                     problem
                 }
             }
-            Problem::UnknownNode(name) => error(code::K0603, format!("there is no node `{name}`"))
+            Problem::UnknownNode(name) => error(code::K0603, format!("node `{name}` not found"))
                 .label("not in the inventory")
-                .hint("`kup plan` lists the nodes it knows"),
+                .hint("`kup plan` lists the nodes"),
             Problem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))
-                .label("not a fact of a node")
+                .label("not a node fact")
                 .hint(format!("the facts are {}", joined(fact_names(), str::to_string))),
             Problem::UnknownFunction(name) => error(code::K0208, format!("unknown function `{name}`"))
                 .label("not a function")
@@ -162,106 +156,102 @@ impl Problem<'_> {
                 .hint(format!("the laws are {}", joined(LAWS.iter().copied(), str::to_string))),
             Problem::UnknownField { name, known } => {
                 error(code::K0218, format!("this record has no field `{name}`"))
-                    .label("not one of its fields")
-                    .hint(format!("its fields are {known}"))
+                    .label("unknown field")
+                    .hint(format!("available fields are {known}"))
             }
             Problem::UnknownEvent(event) => {
                 error(code::K0210, format!("unknown event `{event}`")).label("not an event").hint(
-                    "write `failure`, or `run`, `stage NAME`, `node`, `step` or `attempt` and then \
+                    "write `failure`, or `run`, `stage NAME`, `node`, `step` or `attempt` followed by \
                      `started`, `done`, `failed` or `waiting`",
                 )
             }
             Problem::Duplicate { what, name } => {
-                error(code::K0211, format!("duplicate {what} `{name}`")).label("second occurrence")
+                error(code::K0211, format!("duplicate {what} `{name}`")).label("repeated here")
             }
             Problem::Ambiguous { first, second } => {
-                error(code::K0212, format!("this step is ambiguous: it can be {first} or {second}"))
+                error(code::K0212, format!("ambiguous step: it could be {first} or {second}"))
                     .label("both verbs match")
-                    .hint("rename one of the two tasks, or remove the `use` of one module")
+                    .hint("rename one of the tasks, or remove one of the imports")
             }
             Problem::KeywordAsVerb(word) => {
-                error(code::K0213, format!("`{word}` is a keyword, and no verb can begin with it"))
-                    .label("a keyword")
-                    .hint("begin the verb with another word")
+                error(code::K0213, format!("a verb cannot start with the keyword `{word}`"))
+                    .label("reserved keyword")
+                    .hint("start the verb with a different word")
             }
-            Problem::ReservedName(name) => error(code::K0214, format!("`{name}` is a word of the language"))
-                .label("this name has a fixed meaning")
+            Problem::ReservedName(name) => error(code::K0214, format!("`{name}` is a reserved name"))
+                .label("cannot be redefined")
                 .hint("choose another name"),
             Problem::UnusedParam(name) => {
-                let problem =
-                    warning(code::K0215, format!("the parameter `{name}` is never used")).label("never used");
+                let problem = warning(code::K0215, format!("unused parameter `{name}`")).label("never used");
                 if fact(name).is_some() {
                     problem.hint(format!(
-                        "in a `where`, `{name}` is the fact of the node; give the parameter another \
-                     name, such as `only_{name}`"
+                        "in a `where`, `{name}` is the node fact; rename the parameter, for example to \
+                         `only_{name}`"
                     ))
                 } else {
-                    problem.hint("remove it, or use it")
+                    problem.hint("use it, or remove it")
                 }
             }
-            Problem::UnusedTask(name) => warning(code::K0216, format!("the task `{name}` is never used"))
+            Problem::UnusedTask(name) => warning(code::K0216, format!("unused task `{name}`"))
                 .label("never used")
-                .hint("remove it, or use it"),
-            Problem::UnusedModule(path) => warning(code::K0217, format!("the module `{path}` is never used"))
+                .hint("use it, or remove it"),
+            Problem::UnusedModule(path) => warning(code::K0217, format!("unused module `{path}`"))
                 .label("never used")
-                .hint("remove it, or use it"),
+                .hint("use it, or remove it"),
             Problem::HiddenByFact(name) => {
-                error(code::K0219, format!("in a `where`, `{name}` is always the fact of the node"))
+                error(code::K0219, format!("in a `where`, `{name}` always refers to the node fact"))
                     .label("the fact, not the parameter or variable")
-                    .hint(format!("give the parameter another name, such as `only_{name}`"))
+                    .hint(format!("rename the parameter, for example to `only_{name}`"))
             }
             // K03: types
             Problem::WrongType { expected, found, example } => {
                 let problem = error(code::K0301, format!("expected {expected}, found {found}"))
                     .label(format!("expected {expected}"));
                 if expected == "a version" && found == "a minor version" {
-                    problem.hint("add the patch release, for example `v1.34.2`")
+                    problem.hint("add the patch version, for example `v1.34.2`")
                 } else if found == format!("{expected}, or none") {
                     problem.hint("remove the `?` after its type, and give it a default if it is optional")
                 } else {
-                    problem.hint(format!("write for example `{example}`"))
+                    problem.hint(format!("try a value such as `{example}`"))
                 }
             }
             Problem::NotAMember { word, members, choices } => {
                 error(code::K0302, format!("`{word}` is not one of `{members}`"))
-                    .label("not one of these words")
+                    .label("invalid value")
                     .hint(format!("choose one of {choices}"))
             }
             Problem::MissingArgument { name, ty, task, example } => {
-                error(code::K0303, format!("`{task}` needs `{name}`, {ty}"))
+                error(code::K0303, format!("`{task}` requires `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}={example}`"))
             }
             Problem::MissingNode { name, task } => {
-                let problem = error(
-                    code::K0303,
-                    format!("`{task}` needs `{name}`, because it is not inside an `each` over nodes"),
-                )
-                .label("there is no node here");
+                let problem =
+                    error(code::K0303, format!("`{task}` requires `{name}` outside an `each` over nodes"))
+                        .label("no node in scope");
                 // A step that is not about a node usually runs with `on=local`.
                 if name == "on" {
-                    problem.hint("put the step into `each node in workers { }`, or run it here: `on=local`")
+                    problem
+                        .hint("move the step into `each node in workers { }`, or run it locally: `on=local`")
                 } else {
                     problem.hint(format!(
-                        "put the step into `each node in workers {{ }}`, or give the node: `{name}=...`"
+                        "move the step into `each node in workers {{ }}`, or pass a node: `{name}=...`"
                     ))
                 }
             }
             Problem::TooManyArguments { task, takes } => {
-                error(code::K0304, format!("`{task}` takes {takes} without a name")).label("one too many")
+                error(code::K0304, format!("`{task}` takes {takes}")).label("unexpected argument")
             }
-            Problem::PositionalAfterNamed => {
-                error(code::K0305, "an unnamed argument comes after a named one")
-                    .label("this argument has no name")
-                    .hint("put it before the first `name=value`; the elements of a list need commas")
-            }
+            Problem::PositionalAfterNamed => error(code::K0305, "positional argument after a named argument")
+                .label("positional argument")
+                .hint("move it before the first `name=value`; separate list items with commas"),
             Problem::NamedOnly { task, name } => {
-                error(code::K0306, format!("the argument `{name}` of `{task}` needs its name"))
-                    .label("its name is missing")
+                error(code::K0306, format!("argument `{name}` of `{task}` must be passed by name"))
+                    .label("name required")
                     .hint(format!("write `{name}=...`"))
             }
             Problem::WrongOperands { op, left, right } => {
-                let problem = error(code::K0307, format!("`{op}` does not accept {left} and {right}"))
+                let problem = error(code::K0307, format!("cannot apply `{op}` to {left} and {right}"))
                     .label("incompatible types");
                 if matches!(op, "==" | "!=") && lacks_conversion(left, right) {
                     problem.hint("convert the other side to a string: `\"${name}\"`")
@@ -270,19 +260,19 @@ impl Problem<'_> {
                 }
             }
             Problem::NotACondition(found) => {
-                let problem = error(code::K0308, format!("expected a condition, found {found}"))
-                    .label("neither true nor false");
+                let problem =
+                    error(code::K0308, format!("expected a condition, found {found}")).label("not a bool");
                 if found.starts_with("a record") {
                     problem.hint("use one of its fields: `result.field`")
                 } else {
-                    problem.hint("compare it with something: `==`, `!=`, `<`, `in`")
+                    problem.hint("add a comparison: `==`, `!=`, `<`, `in`")
                 }
             }
             Problem::NotASet(found) => error(code::K0309, format!("expected a set of nodes, found {found}"))
                 .label("not a set of nodes"),
             Problem::HereOutsideEach => {
-                error(code::K0310, "`here` is a node only inside an `each` over nodes")
-                    .label("there is no node here")
+                error(code::K0310, "`here` is only available inside an `each` over nodes")
+                    .label("no node in scope")
                     .hint("use it inside `each node in ... { }`, or name a node")
             }
             Problem::OutOfRange(why) => error(code::K0311, why).label("out of range"),
@@ -290,32 +280,32 @@ impl Problem<'_> {
                 error(code::K0312, format!("`{func}` takes {takes}")).label("wrong number of arguments")
             }
             Problem::NotIterable(found) => error(code::K0313, format!("`each` cannot iterate over {found}"))
-                .label("neither a set nor a list")
-                .hint("give a set such as `workers`, or a list such as `[a, b]`"),
+                .label("not a set or a list")
+                .hint("use a set such as `workers`, or a list such as `[a, b]`"),
             Problem::LabelOutsideWhere => {
-                error(code::K0314, "`label` needs the node of a `where` or an `each`")
-                    .label("there is no node here")
+                error(code::K0314, "`label` is only available inside a `where` or an `each`")
+                    .label("no node in scope")
                     .hint("write `nodes where label(\"pool\") == \"gpu\"`")
             }
             Problem::SecretInString => {
-                error(code::K0319, "a secret cannot be part of a string, because kup shows strings")
+                error(code::K0319, "cannot interpolate a secret, because strings appear in plans and logs")
                     .label("this is a secret")
                     .hint("pass it to a verb: `run command \"...\" stdin=token`")
                     .hint(
                         "in a file, write `\\${TOKEN}`, and add `secrets={ name: \"TOKEN\", value: token }`",
                     )
             }
-            Problem::NoUpgradePath(why) => error(code::K0318, format!("there is no upgrade path: {why}"))
+            Problem::NoUpgradePath(why) => error(code::K0318, format!("no upgrade path: {why}"))
                 .label("no upgrade path to this version")
                 .hint("check the versions: `kubectl get nodes`, `kubectl version`"),
             Problem::MissingField { name, ty, example } => {
-                error(code::K0320, format!("this record needs `{name}`, {ty}"))
+                error(code::K0320, format!("missing field `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}: {example}`"))
             }
             Problem::EmptyList => error(code::K0315, "the list is empty").label("no elements"),
             Problem::EmptySet => {
-                error(code::K0316, "this set of nodes is empty").label("no node of this cluster is in it")
+                error(code::K0316, "this set of nodes is empty").label("matches no node in this cluster")
             }
             Problem::NotLiteral(what) => {
                 error(code::K0317, format!("{what} must be a literal")).label("not a literal")
@@ -326,48 +316,40 @@ impl Problem<'_> {
                     .hint("add `playbook \"what it does\"` before the stages")
             }
             Problem::TwoPlaybooks => error(code::K0402, "a file can have only one `playbook`")
-                .label("the second one")
-                .hint("keep one title, or make two files"),
+                .label("second `playbook`")
+                .hint("remove one, or split the file"),
             Problem::NotInAModule(word) => error(code::K0403, format!("`{word}` is not allowed in a module"))
                 .label("allowed only in a playbook")
-                .hint(
-                    "a module has no title, no stage and no `on failure`; it adds steps with `at \
-                     stage NAME`",
-                ),
+                .hint("a module has no title, stages or `on failure`; add steps with `at stage NAME`"),
             Problem::PolicyNotFirst => error(code::K0404, "policies must come first in their block")
                 .label("this comes after a step")
                 .hint("move it before the first step"),
             Problem::PolicyNotAllowed => error(code::K0416, "policies are not allowed in this block")
                 .label("it has no effect here")
-                .hint("put it into the block of a stage, a task, an `each` or a step"),
-            Problem::StepInStepBlock => error(code::K0405, "a step cannot contain steps")
-                .label("a step in the block of another")
-                .hint(
-                    "the block after a step contains only policies: timeout, retry, undo, name, \
+                .hint("move it to a stage, task, `each` or step block"),
+            Problem::StepInStepBlock => {
+                error(code::K0405, "a step cannot contain steps").label("nested step").hint(
+                    "a step's block can only contain policies: timeout, retry, undo, name, \
                      long, allow, approve, window, before, after",
-                ),
+                )
+            }
             Problem::Recursion(cycle) => {
-                error(code::K0406, format!("a task calls itself: {cycle}")).label("this closes the cycle")
+                error(code::K0406, format!("recursive task: {cycle}")).label("this closes the cycle")
             }
-            Problem::ModuleCycle(cycle) => {
-                error(code::K0407, format!("modules use each other in a cycle: {cycle}"))
-                    .label("this closes the cycle")
-                    .hint("move the shared tasks into a third file")
+            Problem::ModuleCycle(cycle) => error(code::K0407, format!("cyclic module import: {cycle}"))
+                .label("this closes the cycle")
+                .hint("move the shared tasks into a third file"),
+            Problem::StageCycle(cycle) => error(code::K0408, format!("cyclic stage dependency: {cycle}"))
+                .label("waits for itself")
+                .hint("order the stages with `after`"),
+            Problem::OnlyInHandlers(verb) => {
+                error(code::K0409, format!("`{verb}` is only allowed in `on failure`"))
+                    .label("not in a failure handler")
+                    .hint("move it into `on failure { ... }`")
             }
-            Problem::StageCycle(cycle) => {
-                error(code::K0408, format!("stages wait for each other in a cycle: {cycle}"))
-                    .label("waits for itself")
-                    .hint("set the order of the stages with `after`")
-            }
-            Problem::OnlyInHandlers(verb) => error(
-                code::K0409,
-                format!("`{verb}` decides how a run continues, and is allowed only in `on failure`"),
-            )
-            .label("not in a handler")
-            .hint("write it in `on failure { ... }`"),
             Problem::HandlerNeedsDecision => {
-                error(code::K0410, "`on failure` needs exactly one step that decides how the run continues")
-                    .label("this decides nothing")
+                error(code::K0410, "`on failure` must contain exactly one action")
+                    .label("expected a single action")
                     .hint("write one of `pause \"...\"`, `rollback`, `abort`, `continue failures=N`")
             }
             Problem::NoEffect(verb) => {
@@ -382,64 +364,60 @@ impl Problem<'_> {
                 "write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts \
                      node` or `decides`",
             ),
-            Problem::NoStages => error(code::K0414, "the playbook has no stage, so it would do nothing")
-                .hint("add `stage NAME { ... }`"),
-            Problem::EmptyUndo => error(code::K0415, "an `undo` block needs a step").label("no step in it"),
+            Problem::NoStages => {
+                error(code::K0414, "the playbook has no stages").hint("add `stage NAME { ... }`")
+            }
+            Problem::EmptyUndo => error(code::K0415, "empty `undo` block").label("expected a step"),
             Problem::OnlyDuringTheRun { name, what } => {
                 let problem = error(
                     code::K0417,
-                    format!(
-                        "`{name}` is known only during the run, but {what} must be known when the plan \
-                     is made"
-                    ),
+                    format!("`{name}` is only known at run time, but {what} must be known at plan time"),
                 )
-                .label("a result of the run");
+                .label("run-time value");
                 if what.ends_with("`if`") {
-                    problem.hint("use `when`, which is evaluated during the run")
+                    problem.hint("use `when`, which is evaluated at run time")
                 } else {
-                    problem.hint("use results only in arguments, in strings and in `when`")
+                    problem.hint("results can only be used in arguments, strings and `when`")
                 }
             }
             Problem::ResultOutOfScope { name, why } => {
-                error(code::K0418, format!("the result `{name}` is not known here: {why}"))
+                error(code::K0418, format!("result `{name}` is not in scope: {why}"))
                     .label("not in scope")
-                    .hint("a result is known from the line after its `let` to the end of that block")
+                    .hint("a result is in scope from the line after its `let` to the end of that block")
             }
             Problem::ResultInOwnBlock(name) => {
-                error(code::K0418, format!("the result `{name}` is not known in the block of its own step"))
-                    .label("the step can fail before it has a result")
-                    .hint("let the command save the value in a file, and read that file in its `undo`")
+                error(code::K0418, format!("result `{name}` is not available in its own step's block"))
+                    .label("the step can fail before it returns a result")
+                    .hint("have the command save the value to a file, and read that file in the `undo`")
             }
-            Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` has no result"))
-                .label("no result to name")
-                .hint("remove `let`; `kup doc VERB` shows the result of a verb"),
+            Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
+                .label("nothing to bind")
+                .hint("remove `let`; `kup doc VERB` shows what a verb returns"),
             Problem::MisplacedGives => {
-                error(code::K0425, "`gives` must be the last line of a task, outside of inner blocks")
+                error(code::K0425, "`gives` must be the last line of a task, outside any nested block")
                     .label("not at the end of a task")
-                    .hint("put it on the last line of the task: `gives { count: todo.count }`")
+                    .hint("move it to the last line of the task: `gives { count: todo.count }`")
             }
             Problem::NotInAnUndo(what) => error(code::K0420, format!("{what} is not allowed in an `undo`"))
                 .label("only steps are allowed here")
-                .hint("put it before the step that the `undo` belongs to"),
+                .hint("move it before the step that has this `undo`"),
             Problem::ApproveNotAllowed => {
                 error(code::K0421, "approvals are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
-                    .hint("put it after the step that changes something")
+                    .hint("move it to the step that makes the change")
             }
             Problem::InvalidWindow { why, hint } => {
                 error(code::K0422, why).label("not a maintenance window").hint(hint)
             }
-            Problem::WindowInLane => error(
-                code::K0423,
-                "a window cannot interrupt a node, because a node that has started is always \
-                     completed",
-            )
-            .label("inside the lane of a node")
-            .hint("put it at the start of the block of the `each`, of its stage or of the playbook"),
+            Problem::WindowInLane => {
+                error(code::K0423, "a window cannot apply partway through a node's steps")
+                    .label("inside a node's lane")
+                    .hint("move it to the top of the `each`, stage or playbook block")
+            }
             Problem::WindowNotAllowed => {
                 error(code::K0424, "windows are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
-                    .hint("put it at the start of the block of a stage or of an `each`")
+                    .hint("move it to the top of a stage or `each` block")
             }
             // K05: tests
             Problem::NothingToTest => {
@@ -449,46 +427,45 @@ impl Problem<'_> {
             }
             Problem::NothingExpected => error(code::K0502, "this test has no `expect`")
                 .label("nothing is checked")
-                .hint("write for example `expect done`"),
-            Problem::TwoSubjects => error(code::K0503, "a test has its own steps or a playbook, not both")
-                .label("in addition to steps")
-                .hint("make two tests of it"),
+                .hint("add an expectation such as `expect done`"),
+            Problem::TwoSubjects => error(code::K0503, "a test cannot have both steps and a playbook")
+                .label("the test already has steps")
+                .hint("split it into two tests"),
             Problem::BrokenPlaybook { path, why } => {
                 error(code::K0504, format!("cannot test `{path}`: {why}"))
                     .label("this playbook has errors")
                     .hint(format!("run `kup check {path}`"))
             }
             Problem::MissingTestParam { name, ty, example } => {
-                error(code::K0505, format!("the playbook needs `{name}`, {ty}"))
+                error(code::K0505, format!("the playbook requires `{name}` ({ty})"))
                     .label(format!("does not set `{name}`"))
                     .hint(format!("add `set {name}={example}`"))
             }
             Problem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
                 .label("no such step")
-                .hint(format!(
-                    "name a step of the test; if it must not have this step, write `expect no {verb}`"
-                )),
+                .hint(format!("to assert that there is no such step, write `expect no {verb}`")),
             // K07: scripts and hooks
-            Problem::InvalidScript(why) => error(code::K0701, format!("the script cannot be read: {why}"))
-                .label("this part of the script"),
+            Problem::InvalidScript(why) => {
+                error(code::K0701, format!("invalid script: {why}")).label("in this script")
+            }
             Problem::InvalidHost(text) => {
-                error(code::K0702, format!("`{text}` is not a host")).label("not the name of a host").hint(
-                    "write the name, and the port if it is not the default one: \
+                error(code::K0702, format!("invalid host `{text}`")).label("expected a hostname").hint(
+                    "write a hostname with an optional port: \
                      `prometheus.example:9090`",
                 )
             }
             Problem::MisplacedHosts => error(code::K0703, "`hosts` applies to the whole playbook")
-                .label("not in the block of the playbook")
-                .hint("put it into the block of the playbook: `playbook \"...\" { hosts ... }`"),
+                .label("not in the playbook block")
+                .hint("move it to the playbook block: `playbook \"...\" { hosts ... }`"),
             Problem::ChangeInHook(verb) => {
-                error(code::K0704, format!("a hook cannot change anything, but `{verb}` does"))
-                    .label("this changes something")
-                    .hint("put the step into a stage, or into `before { }` or `after { }`")
+                error(code::K0704, format!("hooks are read-only, but `{verb}` makes changes"))
+                    .label("not read-only")
+                    .hint("move the step into a stage, `before { }` or `after { }`")
             }
             Problem::ChangeInOrder(verb) => {
-                error(code::K0704, format!("an order cannot change anything, but `{verb}` does"))
-                    .label("this changes something")
-                    .hint("kup asks for the order before each lane, so the task may only read")
+                error(code::K0704, format!("`order by` tasks are read-only, but `{verb}` makes changes"))
+                    .label("not read-only")
+                    .hint("kup calls this task again before each lane, so it must be read-only")
             }
             // K09: settings and attachments
             Problem::NoMatch { text, playbook, hint } => {
@@ -496,27 +473,28 @@ impl Problem<'_> {
                     .label("no such point")
                     .hint(hint)
             }
-            Problem::PointWithoutNode => error(code::K0903, "this point has no node for `where`")
-                .label("a condition about a node")
-                .hint(
-                    "a verb, `outage` and `canary` have a node, for example `at outage where pool == \
+            Problem::PointWithoutNode => {
+                error(code::K0903, "`where` is not allowed here, because this point has no node")
+                    .label("node condition")
+                    .hint(
+                        "`where` works on a verb, `outage` or `canary`, for example `at outage where pool == \
                      \"web\"`",
-                ),
+                    )
+            }
             Problem::NotInAnAttachment(word) => {
                 error(code::K0904, format!("`{word}` is not allowed in `at`")).label("not allowed here").hint(
-                    "an `at` contains `before`, `after`, `timeout`, `retry`, `approve`, `window`, \
+                    "an `at` block can contain `before`, `after`, `timeout`, `retry`, `approve`, `window`, \
                      `set` and `allow no-match`",
                 )
             }
             Problem::StepInAttachment => error(code::K0904, "a step in `at` must be in `before` or `after`")
-                .label("kup does not know when this runs")
-                .hint("write `before { ... }` or `after { ... }` around it"),
+                .label("not in `before` or `after`")
+                .hint("wrap it in `before { ... }` or `after { ... }`"),
             Problem::PolicyAtCanary(word) => {
                 let problem = error(
                     code::K0904,
                     format!(
-                        "`{word}` is not allowed in `at canary`, because only the run knows which node \
-                     is a canary"
+                        "`{word}` is not allowed in `at canary`, because canaries are chosen at run time"
                     ),
                 )
                 .label("not allowed here");
@@ -527,33 +505,31 @@ impl Problem<'_> {
                 }
             }
             Problem::UnknownSetting { name, known } => {
-                let problem = error(code::K0905, format!("there is no parameter or setting `{name}`"))
-                    .label("nothing has this name");
+                let problem = error(code::K0905, format!("unknown parameter or setting `{name}`"))
+                    .label("not declared");
                 if known.is_empty() {
                     problem.hint(format!("declare it: `param {name}: TYPE`"))
                 } else {
-                    problem.hint(format!("there are {known}"))
+                    problem.hint(format!("available names are {known}"))
                 }
             }
             Problem::UnreadSetting { of, name } => {
-                error(code::K0905, format!("no step of {of} reads `{name}`"))
+                error(code::K0905, format!("no step in {of} uses `{name}`"))
                     .label("this would have no effect")
-                    .hint("remove it, or set it at a point whose steps read it")
+                    .hint("remove it, or set it at a point whose steps use it")
             }
             Problem::TwoDeclarations { name, file } => {
                 error(code::K0906, format!("`{name}` is also declared in {file}"))
-                    .label("the second declaration")
-                    .hint("rename yours; to use the other one, remove this line")
+                    .label("declared again here")
+                    .hint("rename it, or remove this line to use the existing one")
             }
             Problem::NotInABasedPlaybook(word) => {
-                let problem = error(
-                    code::K0907,
-                    format!("a playbook that is based on another one cannot have `{word}`"),
-                )
-                .label("the other playbook has this");
+                let problem =
+                    error(code::K0907, format!("`{word}` is not allowed in a playbook that extends another"))
+                        .label("defined by the base playbook");
                 if word == "on failure" {
                     problem.hint(
-                        "react with a hook, such as `on step failed`; shipped upgrades also have `set \
+                        "use a hook such as `on step failed`; the built-in upgrades also accept `set \
                      failures=NUMBER`",
                     )
                 } else {
@@ -561,20 +537,20 @@ impl Problem<'_> {
                 }
             }
             Problem::UnknownPlaybook { path, why } => {
-                error(code::K0908, format!("cannot base a playbook on `{path}`: {why}"))
-                    .label("this is no playbook")
-                    .hint("`kup doc playbooks` lists the shipped ones; a file of your own begins with `./`")
+                error(code::K0908, format!("cannot extend `{path}`: {why}"))
+                    .label("not a playbook")
+                    .hint("`kup doc playbooks` lists the built-in playbooks; local paths start with `./`")
             }
             Problem::CircularValue(cycle) => {
-                error(code::K0909, format!("the value of a parameter depends on itself: {cycle}"))
-                    .label("this closes the circle")
-                    .hint("give one of them a value that does not read the others")
+                error(code::K0909, format!("a parameter's value depends on itself: {cycle}"))
+                    .label("this closes the cycle")
+                    .hint("give one of them a value that does not depend on the others")
             }
             // K10: lints
             Problem::HiddenName { name, what } => {
-                warning(code::K1001, format!("`{name}` hides {what} `{name}`"))
-                    .label("the same name again")
-                    .hint("rename one of the two")
+                warning(code::K1001, format!("`{name}` shadows {what} `{name}`"))
+                    .label("name already in use")
+                    .hint("rename one of them")
             }
             Problem::BatchOfAll(nodes) => {
                 warning(code::K1002, format!("this takes {nodes} out of service at the same time"))
@@ -591,55 +567,49 @@ impl Problem<'_> {
                 format!("the step times out after {timeout}, but pods may take {grace} to terminate"),
             )
             .label(format!("longer than {timeout}"))
-            .hint("give the step a longer `timeout`, or the pods a shorter `grace`"),
+            .hint("increase `timeout`, or reduce `grace`"),
             Problem::EmptyBlock => {
                 warning(code::K1005, "this block is empty").label("empty").hint("remove it, or add a policy")
             }
-            Problem::BlockWithoutStep(what) => {
-                warning(code::K1005, format!("{what} has no step, so it does nothing"))
-                    .label("no step")
-                    .hint("remove it, or add a step")
-            }
+            Problem::BlockWithoutStep(what) => warning(code::K1005, format!("{what} has no steps"))
+                .label("empty")
+                .hint("remove it, or add a step"),
             Problem::EmptyCommandLine => {
-                warning(code::K1005, "this command line is empty, so the step does nothing")
+                warning(code::K1005, "the command is empty, so the step does nothing")
                     .label("no command")
-                    .hint("write the command, or remove the step")
+                    .hint("add a command, or remove the step")
             }
-            Problem::ConstantCondition => warning(code::K1006, "this condition is always the same")
-                .label("a constant")
-                .hint("compare a parameter, a fact or the loop variable, or remove the condition"),
+            Problem::ConstantCondition => {
+                warning(code::K1006, "this condition is always true or always false")
+                    .label("constant condition")
+                    .hint("compare a parameter, a fact or the loop variable, or remove the condition")
+            }
             Problem::ImpossibleRuntime(text) => {
-                warning(code::K1006, format!("`runtime` contains the version, so it is never `{text}`"))
-                    .label("always the same")
+                warning(code::K1006, format!("`runtime` includes the version, so it never equals `{text}`"))
+                    .label("constant condition")
                     .hint(
-                        "compare with the whole value, such as `containerd://1.7.27`, or compare \
+                        "compare with the full value, such as `containerd://1.7.27`, or use \
                      `runtime_version`",
                     )
             }
-            Problem::SoakWithoutCanary => {
-                warning(code::K1007, "`soak` waits after the canaries, but there are none")
-                    .label("no effect")
-                    .hint(
-                        "add `canary=1`, or end the block with the step `soak TIME` to wait after each lane",
-                    )
-            }
-            Problem::ZeroCanary => {
-                warning(code::K1007, "`canary=0` has no effect, because no lane runs first")
-                    .label("no effect")
-                    .hint("write `canary=1`, or remove it")
-            }
+            Problem::SoakWithoutCanary => warning(code::K1007, "`soak` has no effect without a canary")
+                .label("no effect")
+                .hint("add `canary=1`, or end the block with the step `soak TIME` to wait after each lane"),
+            Problem::ZeroCanary => warning(code::K1007, "`canary=0` has no effect")
+                .label("no effect")
+                .hint("write `canary=1`, or remove it"),
             Problem::MissingTimeout(verb) => warning(code::K1008, format!("`{verb}` has no timeout"))
                 .label("may run forever")
-                .hint("add `{ timeout 10m }`, or a `timeout` to the header of the verb"),
+                .hint("add `{ timeout 10m }`, or a `timeout` clause to the verb's header"),
             Problem::UnsafeRetry(verb) => {
-                warning(code::K1009, format!("`{verb}` cannot be undone, and its header allows no retries"))
+                warning(code::K1009, format!("`{verb}` cannot be undone and is not safe to retry"))
                     .label("not safe to repeat")
                     .hint("remove `retry`, so that a failure pauses the run")
             }
             Problem::BackoffWithoutRetry => warning(code::K1010, "`backoff` has no effect with `retry 0`")
                 .label("no effect")
                 .hint("remove `backoff`, or increase the number of retries"),
-            Problem::ZeroRetry => warning(code::K1010, "this step has no retries anyway")
+            Problem::ZeroRetry => warning(code::K1010, "`retry 0` is already the default for this step")
                 .label("no effect")
                 .hint("remove `retry 0`, or increase the number of retries"),
             Problem::HandlerBeforeStage(event) => warning(
@@ -653,116 +623,109 @@ impl Problem<'_> {
                     .label("has both")
                     .hint("remove the `undo` or the `allow`")
             }
-            Problem::UndoOfSteps(verb) => warning(
-                code::K1012,
-                format!("`{verb}` consists of steps that have their own undo, so this one never runs"),
-            )
-            .label("its `undo` never runs")
-            .hint("put the `undo` block after the step that it undoes"),
+            Problem::UndoOfSteps(verb) => {
+                warning(code::K1012, format!("`{verb}` is undone step by step, so this `undo` never runs"))
+                    .label("its `undo` never runs")
+                    .hint("move the `undo` block to the step that it reverts")
+            }
             Problem::UndoWithoutChange(verb) => {
                 warning(code::K1012, format!("`{verb}` changes nothing, so there is nothing to undo"))
                     .label("its `undo` never runs")
-                    .hint("put the `undo` block after the step that it undoes")
+                    .hint("move the `undo` block to the step that it reverts")
             }
             Problem::SingleParallel => warning(code::K1013, "this `parallel` has only one step")
                 .label("only one step")
                 .hint("add a step that can run at the same time, or remove `parallel`"),
             Problem::UseOfPrelude(path) => {
-                warning(code::K1014, format!("the verbs of `{path}` are always in scope"))
+                warning(code::K1014, format!("`{path}` is imported automatically"))
                     .label("no effect")
                     .hint("remove it")
             }
-            Problem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already in use"))
+            Problem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already imported"))
                 .label("no effect")
                 .hint("remove it"),
-            Problem::EmptyTitle => {
-                warning(code::K1015, "the title is empty").label("empty").hint("write what the playbook does")
-            }
+            Problem::EmptyTitle => warning(code::K1015, "the title is empty")
+                .label("empty")
+                .hint("describe what the playbook does"),
             Problem::EmptyReason(law) => {
                 warning(code::K1015, format!("`{law}` is disabled without a reason"))
                     .label("empty")
-                    .hint("write the reason for the readers of the report")
+                    .hint("add a reason; it appears in the plan and the report")
             }
             Problem::EmptyQuestion => warning(code::K1015, "this question is empty")
                 .label("empty")
-                .hint("write what the person should check"),
+                .hint("say what the approver should check"),
             Problem::UnusedLoopVariable(name) => {
-                warning(code::K1016, format!("no step uses `{name}`, so all lanes do the same"))
-                    .label("all lanes do the same")
+                warning(code::K1016, format!("unused loop variable `{name}`"))
+                    .label("every lane runs the same steps")
                     .hint("use the loop variable, or remove the loop")
             }
             Problem::UnusedTaskParam { task, name } => {
                 warning(code::K1017, format!("`{task}` never uses its parameter `{name}`"))
                     .label("never used")
-                    .hint("remove it, or use it")
+                    .hint("use it, or remove it")
             }
-            Problem::EmptyHook(event) => {
-                warning(code::K1018, format!("`on {event}` has no step, so it does nothing"))
-                    .label("no step")
-                    .hint("add a step, or remove the hook")
-            }
+            Problem::EmptyHook(event) => warning(code::K1018, format!("`on {event}` has no steps"))
+                .label("empty")
+                .hint("add a step, or remove the hook"),
             Problem::NodeHookWithoutLoop(event) => warning(
                 code::K1018,
-                format!("`on {event}` never happens, because there is no `each` over nodes"),
+                format!("`on {event}` never fires, because there is no `each` over nodes"),
             )
-            .label("never happens")
-            .hint("write `on step`, or put the steps into `each node in ... { }`"),
+            .label("never fires")
+            .hint("write `on step`, or move the steps into `each node in ... { }`"),
             Problem::FailedHookOfPausedRun => warning(
                 code::K1018,
-                "`on run failed` does not happen when a step fails, because the run then pauses",
+                "`on run failed` does not fire when a step fails, because the run pauses instead",
             )
-            .label("not when a step fails")
+            .label("not triggered by a failed step")
             .hint(
-                "write `on run waiting`; `on run failed` happens only after `kup rollback`, or \
-                     after `kup abort` of a run that is not paused",
+                "write `on run waiting`; `on run failed` fires only after `kup rollback`, or after `kup \
+                 abort` on a run that is not paused",
             ),
-            Problem::UnusedResult(name) => warning(code::K1019, format!("the result `{name}` is never used"))
+            Problem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
                 .label("never used")
-                .hint("use it, or write the step without `let`"),
-            Problem::WhenWithoutResult => warning(code::K1020, "this is known when the plan is made")
-                .label("no result")
+                .hint("use it, or remove the `let`"),
+            Problem::WhenWithoutResult => warning(code::K1020, "this condition is known at plan time")
+                .label("uses no step result")
                 .hint("use `if`, so that the plan contains only the steps that run"),
             Problem::UnattendedApproval(asks) => warning(
                 code::K1021,
-                format!("the playbook {asks} during the run, and `--yes` does not answer that"),
+                format!("the playbook {asks} during the run, and `--yes` does not cover approvals"),
             )
             .label("asked during the run")
             .hint("stay at the terminal, or answer a paused run with `kup approve`"),
             Problem::DeadDrain { name, end } => warning(
                 code::K1022,
-                format!("`{name}` only moves the pods, because no step runs before `{end}`"),
+                format!("`{name}` only evicts the pods, because no step runs before `{end}`"),
             )
             .label("no step uses it")
             .hint(
-                "write the steps that need it between them; to only move the pods, write a check \
-                     there, such as `check nodes ready`",
+                "move the steps that need it in between; to only evict pods, add a check such as `check \
+                 nodes ready`",
             ),
             Problem::MissingResult(name) => warning(
                 code::K1023,
                 format!(
-                    "`{name}` has no value if `unless=` skips this command, and the steps that use \
-                     it then fail"
+                    "`{name}` has no value if `unless=` skips this command, so steps that use it will fail"
                 ),
             )
-            .label("can be missing")
-            .hint(
-                "get the value with `read command`, and let a `when` decide about the steps that \
-                     use it",
-            ),
+            .label("may be unset")
+            .hint("get the value with `read command`, and guard the steps that use it with `when`"),
             Problem::HiddenSetting { name, file } => {
-                warning(code::K1024, format!("`{name}` hides the setting `{name}` of {file}"))
-                    .label(format!("`--set {name}=...` reaches only this one; the setting keeps its default"))
-                    .hint("rename yours; to use the setting, remove this line")
+                warning(code::K1024, format!("`{name}` shadows the setting `{name}` in {file}"))
+                    .label(format!("`--set {name}=...` changes only this parameter, not the setting"))
+                    .hint("rename it, or remove this line to use the setting")
             }
-            Problem::InvalidCommandLine(why) => warning(code::K1025, "the shell cannot parse this command")
-                .label("it would fail during the run")
-                .hint(format!("`sh -n` says: {why}")),
+            Problem::InvalidCommandLine(why) => warning(code::K1025, "shell syntax error in this command")
+                .label("this would fail at run time")
+                .hint(format!("`sh -n` reports: {why}")),
             Problem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
                 .label("the string starts with a blank line, and keeps its indentation")
                 .hint("remove the whitespace at the end of this line"),
             Problem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
                 .label("the script fails when it gets here")
-                .hint("a script can call its own functions, those of Rhai, and those in `kup doc language`"),
+                .hint("see `kup doc language` for the functions that scripts can call"),
         }
     }
 }

@@ -619,8 +619,9 @@ impl<'t> Builder<'t> {
         }
         // The grammar would read the rest as a comment.
         if closed.is_some() && inner.contains('#') {
-            let instead = "write `${bare(target)}` for a version without its `v`, or `\\${` for a variable of the shell";
-            self.found.push(Problem::foreign("kup has no `#` in `${ }`", instead).at(place));
+            let instead =
+                "write `${bare(target)}` for a version without its `v`, or `\\${` for a shell variable";
+            self.found.push(Problem::foreign("`#` is not supported in `${ }`", instead).at(place));
             return None;
         }
 

@@ -29,7 +29,7 @@ fn name(rule: Rule) -> &'static str {
     match rule {
         Rule::word | Rule::task_name => "a name",
         Rule::use_path => "a module such as `std/etcd` or `./file`",
-        Rule::string | Rule::raw => "a string in quotes",
+        Rule::string | Rule::raw => "a quoted string",
         Rule::script => "`script`",
         Rule::quantity => "a number such as `3` or `10m`",
         Rule::version => "a version",
@@ -65,7 +65,7 @@ fn name(rule: Rule) -> &'static str {
         Rule::a_if | Rule::condition => "`if`",
         Rule::a_task => "`task`",
         Rule::after => "`after`",
-        Rule::stages => "the name of a stage, or `start` for the start of the run",
+        Rule::stages => "a stage name or `start`",
         Rule::order => "`order by`",
         Rule::order_key | Rule::asked => "a fact",
         Rule::last => "`last`",

@@ -49,13 +49,13 @@ impl ForeignSyntax {
 /// Typographic quotes, which word processors insert.
 const TYPOGRAPHIC: [char; 5] = ['\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}', '\u{201e}'];
 
-pub(super) const NO_TEMPLATES: &str = "kup has no templates";
-const USE_NAME: &str = "write only the name, or `\"${name}\"` in a string";
-const SPACES: &str = "an argument has no spaces around its `=`";
-const COLON: &str = "arguments are not given with `:`";
+pub(super) const NO_TEMPLATES: &str = "template syntax is not supported";
+const USE_NAME: &str = "write the bare name, or `\"${name}\"` in a string";
+const SPACES: &str = "unexpected space around `=`";
+const COLON: &str = "arguments use `=`, not `:`";
 
 /// The message for `version => v1.34.2` and `version v1.34.2`.
-pub(crate) const EQUALS: &str = "a value is given with `=`";
+pub(crate) const EQUALS: &str = "missing `=` before the value";
 
 /// The signs with which users pass a value.
 const SIGNS: [&str; 6] = ["=>", "->", ":=", "==", "=", ":"];
@@ -68,9 +68,8 @@ const PROGRAMS: [&str; 9] =
 pub(crate) fn program(step: &str) -> Option<Problem<'static>> {
     let name = PROGRAMS.into_iter().find(|name| *name == first_word(step))?;
     let place = if name == "kubectl" { " on=local" } else { "" };
-    let instead =
-        format!("write `run command \"{name} ...\"{place}`, or `read command` if it changes nothing");
-    Some(Problem::foreign("a program needs a verb to run it", instead))
+    let instead = format!("write `run command \"{name} ...\"{place}`, or `read command` if it is read-only");
+    Some(Problem::foreign("a shell command is not a step", instead))
 }
 
 /// Recognizes foreign syntax at the position `at`, where parsing failed.
@@ -118,7 +117,7 @@ impl<'t> Place<'t> {
     }
 
     fn comment(&self) -> Option<ForeignSyntax> {
-        let found = || self.report("this is not a comment", "comments start with `#`", 2);
+        let found = || self.report("invalid comment syntax", "comments start with `#`", 2);
         if self.rest.starts_with("//") {
             return Some(found().fix("#"));
         }
@@ -134,7 +133,7 @@ impl<'t> Place<'t> {
             let text = &inner[..end.unwrap_or(0)];
             let is_certain = end.is_some() && !text.contains(['"', '\\', '$']);
             let found =
-                ForeignSyntax::new("these are typographic quotes", "write plain quotes: `\"`", i..i + 3);
+                ForeignSyntax::new("these are typographic quotes", "use straight quotes: `\"`", i..i + 3);
             return Some(found.fix_if(is_certain, i..i + text.len() + 6, format!("\"{text}\"")));
         }
         if let Some(i) = outside(line).find(|i| line[*i..].starts_with("{{")) {
@@ -144,8 +143,8 @@ impl<'t> Place<'t> {
             return Some(found.fix_if(is_name(name.trim()), start..i + name.len() + 4, name.trim()));
         }
         let is_yaml = self.at == 0 && (line.starts_with("- ") || line.starts_with("---"));
-        let instead = "write a step as words: `drain node`";
-        is_yaml.then(|| self.report("this is YAML", instead, line.trim_end().len()))
+        let instead = "write a step as a verb with arguments: `drain node`";
+        is_yaml.then(|| self.report("playbooks are not YAML", instead, line.trim_end().len()))
     }
 
     /// Recognizes a string that is not closed, that stands at a wrong place, or that has single quotes.
@@ -161,12 +160,12 @@ impl<'t> Place<'t> {
             return match (first_word(self.text), self.last) {
                 ("stage", "stage") => {
                     let name = title.split('"').next().unwrap_or_default();
-                    let instead = "write it without quotes: `stage workers { ... }`";
-                    let found = self.report("a stage has a name and not a title", instead, 1);
+                    let instead = "remove the quotes: `stage workers { ... }`";
+                    let found = self.report("a stage name cannot be quoted", instead, 1);
                     Some(found.fix_if(is_name(name), at..at + name.len() + 2, name))
                 }
                 (_, "undo") => {
-                    Some(self.report("an `undo` is a block", "write `undo { run command \"...\" }`", 1))
+                    Some(self.report("`undo` requires a block", "write `undo { run command \"...\" }`", 1))
                 }
                 _ => None,
             };
@@ -187,7 +186,7 @@ impl<'t> Place<'t> {
         let start = self.text[..self.at].trim_end_matches(is_part).len();
         let end = self.text.len() - self.text[start..].trim_start_matches(is_part).len();
         let what = "a name can contain only the letters a to z, digits, `_` and `-`";
-        Some(ForeignSyntax::new(what, "choose another name, or write a string in quotes", start..end))
+        Some(ForeignSyntax::new(what, "choose another name, or use a quoted string", start..end))
     }
 
     /// Recognizes a minus without a space before the number.
@@ -203,7 +202,7 @@ impl<'t> Place<'t> {
             || ["and", "or", "not", "in", "where"].contains(&self.last);
         if is_value {
             let instead = format!("0 - {digits}");
-            let found = self.report("a number has no sign", format!("write `{instead}`"), end + 1);
+            let found = self.report("numbers cannot have a sign", format!("write `{instead}`"), end + 1);
             return Some(found.fix(instead));
         }
         let is_operator =
@@ -217,7 +216,9 @@ impl<'t> Place<'t> {
     fn sign(&self) -> Option<ForeignSyntax> {
         let Self { rest, at, .. } = *self;
         if rest.starts_with('\u{a0}') {
-            return Some(self.report("this is a non-breaking space", "write a plain space", 2).fix(" "));
+            return Some(
+                self.report("this is a non-breaking space", "replace it with an ASCII space", 2).fix(" "),
+            );
         }
 
         // The operators of C.
@@ -234,12 +235,17 @@ impl<'t> Place<'t> {
         // The signs of a shell.
         if let Some(name) = rest.strip_prefix('$') {
             let is_certain = name.starts_with(|c: char| c.is_ascii_alphabetic());
-            return Some(self.report("a name has no `$`", USE_NAME, 1).fix_if(is_certain, at..at + 1, ""));
+            return Some(self.report("names do not start with `$`", USE_NAME, 1).fix_if(
+                is_certain,
+                at..at + 1,
+                "",
+            ));
         }
         if let Some(after) = rest.strip_prefix(';') {
             let after = after.trim_start_matches([' ', '\t', '\r']);
             let is_certain = after.is_empty() || after.starts_with(['\n', '#']);
-            let found = self.report("a step ends with its line", "write the next step on the next line", 1);
+            let found =
+                self.report("only one step is allowed per line", "move the next step to a new line", 1);
             return Some(found.fix_if(is_certain, at..at + 1, ""));
         }
         self.command_flag()
@@ -265,7 +271,11 @@ impl<'t> Place<'t> {
         }
 
         let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-        Some(self.report("a step has no flags", "write `name=value`; `kup doc VERB` shows the names", end))
+        Some(self.report(
+            "steps do not take flags",
+            "write `name=value`; `kup doc VERB` lists the arguments",
+            end,
+        ))
     }
 
     /// Recognizes the ways in which other languages pass a value.
@@ -286,7 +296,7 @@ impl<'t> Place<'t> {
         // Records, conditions and parameters have their own signs.
         if sign != ":" && in_record(before) {
             let instead = format!("write `{last}: {value}`");
-            return Some(self.report("a field needs a colon", instead, sign.len()).fix(":"));
+            return Some(self.report("missing `:` after the field name", instead, sign.len()).fix(":"));
         }
         let is_condition =
             before.starts_with("if ") || before.starts_with("when ") || before.contains(" where ");
@@ -302,14 +312,14 @@ impl<'t> Place<'t> {
             if sign == ":" {
                 return None;
             }
-            return Some(self.report("a parameter needs a type", instead, sign.len()));
+            return Some(self.report("missing parameter type", instead, sign.len()));
         }
 
         // What remains is an argument of a step. In `a=1, b=2`, the mistake is the comma.
         let earlier = before[..before.len() - last.len()].trim_end();
         if sign == "=" && earlier.ends_with(',') && earlier.contains('=') {
             let comma = earlier.len() - 1;
-            let instead = format!("write a space: `... {last}=...`");
+            let instead = format!("use a space: `... {last}=...`");
             let what = "arguments are not separated by commas";
             let found = ForeignSyntax::new(what, instead, comma..comma + 1);
             return Some(found.fix_at(comma..before.len() - last.len(), " "));
@@ -379,7 +389,7 @@ impl<'t> Place<'t> {
             true => format!("write `nodes({})`", names.join(", ")),
             false => format!("write `[{}]`", values.trim()),
         };
-        Some(self.report("a default is a single value", instead, 1))
+        Some(self.report("a default must be a single value", instead, 1))
     }
 
     /// Recognizes a task with several words in an order: `order by is leader(node) last`.
@@ -388,8 +398,7 @@ impl<'t> Place<'t> {
         let (others, _) = self.rest.split_once('(')?;
         let words: Vec<&str> = iter::once(first).chain(others.split(' ')).collect();
         let instead = format!("rename the task, for example to `{}`", words.join("_"));
-        let found =
-            self.report("the name of a task after `order by` must be one word", instead, others.len());
+        let found = self.report("a task name in `order by` must be one word", instead, others.len());
         words.into_iter().all(is_name).then_some(found)
     }
 
@@ -415,9 +424,11 @@ impl<'t> Place<'t> {
 
         // The word at which parsing failed, and the first word of the line.
         match (word, first_word(self.text)) {
-            ("then", "if") => remove(self.report("an `if` has no `then`", "write `if CONDITION { ... }`", 4)),
+            ("then", "if") => {
+                remove(self.report("unexpected `then` after `if`", "write `if CONDITION { ... }`", 4))
+            }
             ("do", "each") => {
-                remove(self.report("an `each` has no `do`", "write `each node in SET { ... }`", 2))
+                remove(self.report("unexpected `do` after `each`", "write `each node in SET { ... }`", 2))
             }
             ("order_by" | "order-by", "each") => {
                 Some(self.report("`order by` is two words", "write `order by FACT`", 8).fix("order by"))
@@ -428,7 +439,7 @@ impl<'t> Place<'t> {
                 Some(found.fix_at(self.before.len()..self.at, "\n"))
             }
             ("times", "retry") if follows_number => {
-                remove(self.report("`retry` needs only a number", format!("write `retry {}`", self.last), 5))
+                remove(self.report("`retry` takes only a number", format!("write `retry {}`", self.last), 5))
             }
             _ if follows_number => self.unit_after_count(word),
             _ => None,
@@ -446,7 +457,7 @@ impl<'t> Place<'t> {
 }
 
 /// The message for `10 minutes`.
-pub(crate) const SEPARATE_UNIT: &str = "write the unit directly after the number";
+pub(crate) const SEPARATE_UNIT: &str = "remove the space between the number and its unit";
 
 /// Returns whether a line of policy begins with a word.
 fn is_policy(word: &str) -> bool {

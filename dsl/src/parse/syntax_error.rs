@@ -115,7 +115,7 @@ pub(super) fn let_name(text: &str, span: Span) -> Option<Span> {
 pub(super) fn stmt(text: &str, span: Span) -> Diagnostic {
     let word = first_word(text);
     let found = match word {
-        "else" => "an `else` without its `if` or `when`".to_string(),
+        "else" => "an `else` without an `if` or `when`".to_string(),
         _ if ITEMS.contains(&word) => format!("`{word}`, which is allowed only at the top level of a file"),
         _ => return explain(Rule::stmt, text, span),
     };

@@ -60,84 +60,84 @@ pub(crate) const RESERVED: &[&str] = &[
 
 /// All keywords, with their descriptions.
 pub(crate) static KEYWORDS: Table = Table(&[
-    ("use", "imports the verbs of modules: `use std/etcd, ./announce`"),
+    ("use", "imports verbs from modules: `use std/etcd, ./announce`"),
     (
         "playbook",
-        "the title of the playbook; the policy in its block applies to the whole playbook. With a \
-         path, the playbook on which the file is based: `playbook std/kubeadm-minor`",
+        "declares the playbook's title; policies in its block apply to the whole playbook. With a path, \
+         extends that playbook: `playbook std/kubeadm-minor`",
     ),
-    ("param", "an input of a playbook, or a setting of a module: `param target: version = v1.34.2`"),
+    ("param", "declares a playbook parameter or a module setting: `param target: version = v1.34.2`"),
     (
         "at",
         "attaches steps and policies to a verb, a stage, an `outage`, the `canary`, the \
          `control_plane` or the `workers`: `at outage where pool == \"web\" { before { ... } after { \
          ... } }`",
     ),
-    ("stage", "a part of the run; stages run in order unless `after` changes it"),
+    ("stage", "a phase of the run; stages run in file order unless they have `after`"),
     (
         "after",
-        "the stages that must be done first, instead of the stage above; in a block, steps that run \
-         after those of the block: `after { ... }`",
+        "the stages to wait for, instead of the previous stage; in a block, steps that run last: `after \
+         { ... }`",
     ),
     ("start", "the start of the run: `stage NAME after start` waits for no other stage"),
-    ("before", "steps that run before those of the scope, or before the step"),
-    ("task", "a verb that consists of other verbs"),
-    ("native", "a verb that is implemented in Rust"),
-    ("on", "reacts to an event: `on failure { pause \"...\" }`, `on stage workers done { ... }`"),
+    ("before", "steps that run before the enclosing block or step"),
+    ("task", "defines a verb from other verbs"),
+    ("native", "declares a verb implemented in Rust"),
+    ("on", "handles an event: `on failure { pause \"...\" }`, `on stage workers done { ... }`"),
     ("test", "expectations that `kup test` checks on a simulated cluster"),
-    ("sim", "the cluster of a test: `on sim(3+5@v1.33.4)`"),
-    ("seed", "the seed for the random numbers of the simulated cluster"),
+    ("sim", "the test's simulated cluster: `on sim(3+5@v1.33.4)`"),
+    ("seed", "the simulator's random seed"),
     ("fault", "a fault that a test injects: `fault F40@w2`"),
-    ("answer", "what a command prints in a test: `answer \"cat /version\" on w1 with \"2.3.0\"`"),
-    ("with", "the output of the command of an `answer`"),
+    ("answer", "mocks a command's output in a test: `answer \"cat /version\" on w1 with \"2.3.0\"`"),
+    ("with", "the mocked output in an `answer`"),
     ("join", "a node that joins the cluster during a test: `join w6 after=10m`"),
     ("leave", "a node that leaves the cluster during a test: `leave w2 after=10m`"),
     (
         "set",
-        "gives values to parameters and settings: `set batch=3`. In an `at`, only for this point; in \
-         a test, for the tested playbook",
+        "assigns parameters and settings: `set batch=3`. In an `at` block it applies only to that \
+         point; in a test, to the playbook under test",
     ),
-    ("expect", "an expectation of a test: `expect done`, `expect drain on w1 ran`"),
+    ("expect", "a test assertion: `expect done`, `expect drain on w1 ran`"),
     ("done", "the run succeeds"),
     ("paused", "the run is paused"),
     ("undone", "the run failed and was rolled back; or a step was undone"),
     ("refused", "the run does not start"),
     ("failure", "an attempt failed with this message; after `on`, a step failed after all its retries"),
-    ("plan", "the plan is equal to this text; `kup test --update` writes it"),
+    ("plan", "the plan matches this string; `kup test --update` writes it"),
     ("skipped", "the step did not run, because its work was already done or not needed"),
     (
         "each",
-        "one lane for each element of a set or list; `batch=` limits how many lanes are out of \
+        "loops over a set or list, with one lane per item; `batch=` limits how many lanes are out of \
          service at once",
     ),
-    ("in", "the set of an `each`; between two values, whether the second one contains the first one"),
+    ("in", "the set that an `each` loops over; as an operator, tests membership"),
     (
         "order",
-        "the order of the nodes: `order by gpu last`, or `order by TASK(node) last`, which the run \
-         asks before each node",
+        "sorts the nodes: `order by gpu last`, or `order by TASK(node) last`, which is re-evaluated \
+         before each node",
     ),
-    ("by", "the facts that `order` compares"),
+    ("by", "the facts that `order` sorts by"),
     ("last", "nodes with this fact come last, or those for which the task gives `true`"),
-    ("if", "a condition that is evaluated when the plan is made"),
+    ("if", "a condition evaluated at plan time"),
     ("else", "the steps to plan if the condition is false"),
-    ("let", "gives a name to the result of a step: `let todo = os updates`"),
-    ("when", "a condition that is evaluated during the run: its steps run or are skipped"),
+    ("let", "binds a step's result to a name: `let todo = os updates`"),
+    ("when", "a condition evaluated at run time; its steps are skipped if it is false"),
     ("parallel", "steps that can run in any order"),
-    ("timeout", "the time limit of one attempt"),
-    ("retry", "how often to retry, and the delays between the attempts: `retry 3 backoff 5s..1m`"),
-    ("backoff", "the upper bounds of the first and the last delay"),
-    ("undo", "steps that undo the change, instead of the undo of the verb"),
-    ("name", "the name of the step or the scope in reports"),
+    ("timeout", "the time limit for each attempt"),
+    ("retry", "the number of retries, and the delay between attempts: `retry 3 backoff 5s..1m`"),
+    ("backoff", "the initial and maximum delay between attempts"),
+    ("undo", "steps that revert the change, replacing the verb's own undo"),
+    ("name", "the display name of the step or block"),
     ("long", "the step runs detached on its node and is polled"),
-    ("allow", "disables a law here, with the reason"),
+    ("allow", "disables a law in this block; requires a reason"),
     (
         "approve",
-        "a person must approve before it starts; in an `each` with `canary=`, after the canaries. In \
-         a test, the question that is answered with yes",
+        "requires approval before the block starts, or after the canaries in an `each` with `canary=`. \
+         In a test, answers a question with yes",
     ),
     (
         "window",
-        "the time in which nodes and other steps may start: `window \"Sat 02:00-05:00 \
+        "the maintenance window in which changes may start: `window \"Sat 02:00-05:00 \
          Europe/Berlin\"`, a parameter, or `none`",
     ),
     (
@@ -145,19 +145,19 @@ pub(crate) static KEYWORDS: Table = Table(&[
         "the hosts that scripts can reach over HTTP: `hosts \"hooks.slack.com\", \
          \"prometheus:9090\"`. In a test, hosts without a cluster: `on hosts(\"pg1\", \"pg2\")`",
     ),
-    ("where", "selects the nodes of a set for which a condition is true"),
+    ("where", "filters a set of nodes by a condition"),
     ("and", "true if both sides are true"),
-    ("or", "true if one side is true"),
+    ("or", "true if either side is true"),
     ("not", "true if the condition is false"),
-    ("reads", "the verb changes nothing"),
-    ("changes", "the verb changes its `node`, the `cluster`, or something `here`, where kup runs"),
+    ("reads", "the verb is read-only"),
+    ("changes", "the verb changes its `node`, the `cluster`, or the local machine (`here`)"),
     ("disrupts", "the verb takes its node out of service"),
     ("decides", "the verb decides how a run continues; only in `on failure`"),
-    ("needs", "the facts that must hold before the step"),
-    ("ensures", "the facts that hold after the step"),
-    ("follows", "the step has work only if an earlier step that ensures this fact has work"),
-    ("prepares", "the step has work only if a later step that needs its facts has work"),
-    ("preflight", "the verb is also checked when the plan is made, and a failure blocks the run"),
+    ("needs", "preconditions: facts that must hold before the step"),
+    ("ensures", "postconditions: facts that hold after the step"),
+    ("follows", "the step runs only if an earlier step that ensures this fact makes a change"),
+    ("prepares", "the step runs only if a later step that needs its facts makes a change"),
+    ("preflight", "the verb also runs at plan time, and a failure blocks the run"),
     (
         "kind",
         "the role of the verb: restart, command, query, file, setup, condition, object, restore, drain, soak, wait, \
@@ -165,32 +165,27 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ),
     (
         "argument",
-        "the role of a parameter, whose type must fit: `argument command(line), guard(unless)`. \
-         `kup doc language` lists the roles",
+        "assigns roles to parameters: `argument command(line), guard(unless)`. The roles are command, \
+         script, content, guard, kept_files, sensitive, interval, file, service, running, if_stopped, \
+        object, namespace, key, health_scope, force, tests, static_pods, packages, runtime_package, \
+        patches, kubelet_configuration, downgrade and emptydir",
     ),
     (
         "property",
-        "a fact that checks and forecasts need: restarts_runtime, changes_packages, configures_kubelet, \
+        "a trait used by checks and forecasts: restarts_runtime, changes_packages, configures_kubelet, \
          writes_static_pods, installs_addon, awaits_workloads or awaits_pods",
     ),
-    ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),
-    (
-        "rights",
-        "the rights that the verb needs in the cluster: `rights \"get patch nodes\"`, or `rights none`",
-    ),
-    ("root", "the programs that the verb runs as root: `root \"apt-get\", \"dnf\"`"),
-    ("note", "further rights of the verb in words: `note \"what helm asks for\"`"),
+    ("takes", "the verb's typical duration: `takes 23s`, `takes 7s on control_plane`"),
+    ("rights", "the RBAC permissions that the verb needs: `rights \"get patch nodes\"`, or `rights none`"),
+    ("root", "the binaries that the verb runs as root: `root \"apt-get\", \"dnf\"`"),
+    ("note", "a free-text note on other permissions: `note \"what helm asks for\"`"),
     ("source", "a document that the verb is based on: `source \"https://kubernetes.io/docs\"`"),
     ("itself", "the verb undoes its own change"),
-    (
-        "ends",
-        "the fact that no longer holds after the step, so later steps do not need the preparation \
-         before it",
-    ),
+    ("ends", "a fact that no longer holds after the step"),
     (
         "gives",
-        "the result of a verb: a type in the header of a native task, and the last line of any other \
-         task: `gives todo.count`",
+        "a verb's result: its type in a native task's header, or its value on the last line of any \
+         other task: `gives todo.count`",
     ),
 ]);
 
@@ -200,7 +195,7 @@ pub(crate) static CONSTANTS: Table = Table(&[
     ("false", "a bool"),
     ("none", "`none`: no value"),
     ("local", "`local`: the machine where kup runs"),
-    ("here", "`here`: the node of the innermost `each`, or the node of the task"),
+    ("here", "`here`: the current node of the innermost `each` or task"),
 ]);
 
 /// The lines of policy that a step can have, each with an example for hints.

@@ -19,7 +19,8 @@ pub(crate) static BATCH: LineOption = LineOption {
     name: "batch",
     lines: &["each"],
     ty: Type::Batch,
-    doc: "`batch=10%`: how many lanes can be out of service at the same time. The default of `each` is one; the shipped upgrades have 10%",
+    doc: "`batch=10%`: how many lanes can be out of service at the same time. Defaults to 1; the \
+    built-in upgrades use 10%",
 };
 
 pub(crate) static CANARY: LineOption = LineOption {
@@ -47,28 +48,28 @@ pub(crate) static EXIT: LineOption = LineOption {
     name: "exit",
     lines: &["answer"],
     ty: Type::Number,
-    doc: "`exit=1`: the exit code of the command. The default is 0",
+    doc: "`exit=1`: the command's exit code. The default is 0",
 };
 
 pub(crate) static STATUS: LineOption = LineOption {
     name: "status",
     lines: &["answer"],
     ty: Type::Number,
-    doc: "`status=503`: the status of an HTTP response. The default is 200",
+    doc: "`status=503`: the HTTP status code. The default is 200",
 };
 
 pub(crate) static POOL: LineOption = LineOption {
     name: "pool",
     lines: &["join"],
     ty: Type::Text,
-    doc: "`pool=\"web\"`: the pool of the node. The default is its name without the number",
+    doc: "`pool=\"web\"`: the node's pool. The default is its name without the number",
 };
 
 pub(crate) static VERSION: LineOption = LineOption {
     name: "version",
     lines: &["join"],
     ty: Type::Version,
-    doc: "`version=v1.34.2`: the version of its kubelet. The default is that of the pool",
+    doc: "`version=v1.34.2`: the node's kubelet version. The default is the pool's version",
 };
 
 /// Returns the options of the lines that begin with a word.
