@@ -1,5 +1,5 @@
-# The values of Cilium's chart while it runs next to flannel.
-operator: { unmanagedPodWatcher: { restart: false } }  # leave the pods of the old network alone
+# Helm values for Cilium while it runs alongside flannel.
+operator: { unmanagedPodWatcher: { restart: false } }  # do not restart pods on the old network
 cni: { customConf: true, uninstall: false }             # do not take over any node yet
 tunnelPort: 8473                                        # flannel uses 8472
 ipam: { mode: cluster-pool, operator: { clusterPoolIPv4PodCIDRList: ["10.245.0.0/16"] } }  # a range that nothing else uses

@@ -1,4 +1,4 @@
-# Lets Cilium take over the nodes with this label. Older releases of Cilium have the version cilium.io/v2alpha1.
+# Lets Cilium take over the nodes with this label. Older Cilium releases use apiVersion cilium.io/v2alpha1.
 apiVersion: cilium.io/v2
 kind: CiliumNodeConfig
 metadata: { name: cilium-default, namespace: kube-system }
