@@ -52,12 +52,12 @@ pub(super) fn mistakes(workload: &Json) -> Vec<String> {
 
             let value = value.as_str().unwrap_or_default();
             let mistake = match key.as_str() {
-                SURGE if is_stateful => "works only for a Deployment".to_string(),
+                SURGE if is_stateful => "only applies to Deployments".to_string(),
                 SURGE if yes_or_no(value).is_none() => {
-                    "is neither `true` nor `false`, so kup starts no second pod".to_string()
+                    "is neither `true` nor `false`, so kup does not start a surge pod".to_string()
                 }
                 HEALTH if place.ends_with("labels") => {
-                    "has no effect as a label; write it as an annotation".to_string()
+                    "has no effect as a label; set it as an annotation".to_string()
                 }
                 HEALTH if !ignores(Some(value)) => "has no effect; the only value is `ignore`".to_string(),
                 SURGE | HEALTH => continue,

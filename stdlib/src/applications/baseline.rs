@@ -41,7 +41,7 @@ pub(super) fn is_awaited_in(plan: &Plan) -> bool {
 impl Reported {
     fn describe(&self, before: u32) -> String {
         let Count { ready, wanted, .. } = self.now;
-        format!("{}: {ready} of {wanted} pods are ready, {before} before", title(&self.name))
+        format!("{}: {ready} of {wanted} pods are ready (was {before})", title(&self.name))
     }
 }
 
@@ -56,7 +56,7 @@ impl State {
     fn excuse(&self, workload: &Reported, before: u32) -> Option<String> {
         let Reported { name, now, .. } = workload;
         if workload.is_ignored || self.pods.workloads.get(name).is_some_and(|own| own.has_ignored_pods) {
-            return Some("an annotation exempts it".to_string());
+            return Some("it is exempt by annotation".to_string());
         }
         if let Some(node) = self.notes.unawaited.get(name) {
             return Some(format!("`health` is `warn` on {node}"));
@@ -64,7 +64,7 @@ impl State {
 
         let displaced = self.pods.workloads.get(name).map_or(0, Workload::displaced);
         if displaced > 0 && now.ready + displaced >= now.wanted {
-            return Some("its other pods have a negative priority, and find no node".to_string());
+            return Some("its other pods have a negative priority and are unschedulable".to_string());
         }
 
         let mut need = before;
@@ -75,12 +75,12 @@ impl State {
             need = self.notes.counts.get(name).map_or(0, |count| count.kept(now.wanted));
         }
         if now.ready >= need {
-            return Some("a user has accepted this".to_string());
+            return Some("this was accepted".to_string());
         }
 
         let is_enough = now.ready + self.pods_of_left_out_nodes(workload) >= now.wanted;
         let nodes: Vec<&str> = self.notes.left_out_nodes.iter().map(String::as_str).collect();
-        is_enough.then(|| format!("the run has left out {}", plan::names(&nodes)))
+        is_enough.then(|| format!("the run excludes {}", plan::names(&nodes)))
     }
 
     /// Returns how many missing pods of a workload belong to nodes that are left out.

@@ -31,7 +31,7 @@ impl Watch {
         may_exclude: bool,
     ) -> Result<Option<Traffic>> {
         if may_exclude && all.is_forbidden {
-            let text = "kup lacks the right `list services`, so it takes no node out of a load balancer";
+            let text = "kup is not allowed to list Services, so it does not remove nodes from load balancers";
             self.state().warn(text.to_string());
         }
         // kubeadm labels control plane nodes permanently.
@@ -129,7 +129,7 @@ impl Watch {
             format!("only {node} can serve the LoadBalancer Service {service}, so a reboot takes it down");
         let place = service.replace('/', "/Service/");
         let finding =
-            NOT_RECOVERED.at(&place, &text).with_hint("repair the excluded nodes, and run std/release");
+            NOT_RECOVERED.at(&place, &text).with_hint("fix the excluded nodes, then run std/release");
         let goes_back = self.state().notes.goes_back || cx.repairs_node;
         let may_continue =
             goes_back || self.settings.only_warns_at(node) || cx.accepted.contains(&finding.name());

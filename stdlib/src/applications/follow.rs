@@ -28,9 +28,9 @@ const FIRST_LIST_POLL: Duration = Duration::from_millis(50);
 /// Without a watch, the pause between two lists is this long for each pod, so that a large cluster gets few lists.
 const PAUSE_PER_POD: Duration = Duration::from_millis(2);
 
-const NO_WATCH: &str = "kup may not watch pods, so it lists them again and again, and can miss short outages; `kup rbac` prints the rights that it needs";
+const NO_WATCH: &str = "kup is not allowed to watch pods, so it polls them and may miss short outages; `kup rbac` prints the required permissions";
 
-const NO_LIST: &str = "kup may not list the pods of the cluster, so it does not wait for applications; `kup rbac` prints the rights that it needs";
+const NO_LIST: &str = "kup is not allowed to list pods cluster-wide, so it does not wait for workloads; `kup rbac` prints the required permissions";
 
 /// How well kup sees the pods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -204,7 +204,7 @@ impl Operators {
 
         let discovery = if_available(api::find("list the API groups", api::get(kube, "/apis")).await)?;
         if discovery.is_none() {
-            let warning = "kup may not list the API groups, so it does not wait for the objects of operators";
+            let warning = "kup is not allowed to list the API groups, so it does not wait for operators' custom resources";
             self.forbidden.insert("/apis".to_string(), warning.to_string());
         }
         let discovery = discovery.flatten().unwrap_or_default();
@@ -230,8 +230,7 @@ impl Operators {
         let objects =
             self.list(kube, &format!("/apis/{group}/{version}/{plural}"), ListParams::default(), now).await?;
 
-        let warning =
-            format!("kup lacks the right `list {crd}`, so it does not wait until these objects are healthy");
+        let warning = format!("kup is not allowed to list {crd}, so it does not wait for them to be healthy");
         if objects.is_none() {
             self.forbidden.insert(crd.to_string(), warning);
         }
@@ -272,7 +271,7 @@ impl State {
 
             for (problem, size) in &object.problems {
                 if before.get(problem).is_none_or(|known| size > known) {
-                    let reason = Reason::from(format!("{} is not as healthy as before", title(&object.name)))
+                    let reason = Reason::from(format!("{} has not recovered", title(&object.name)))
                         .because(problem.as_str());
                     return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
                 }
@@ -300,8 +299,10 @@ impl State {
                 // A node still counts as away for a while after its return, because the operator needs time to notice a problem.
                 let is_away = self.back_since.get(other).is_none_or(|since| now < *since + HOLD);
                 if is_away {
-                    let reason =
-                        format!("{} also depends on {other}, which must be back first", title(&object.name));
+                    let reason = format!(
+                        "{} also depends on {other}, which must return to service first",
+                        title(&object.name)
+                    );
                     return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
                 }
             }

@@ -291,7 +291,5 @@ impl State {
 fn why_spent(subject: &str, setting: &str, budget: Duration) -> String {
     let name = mask_logins(if subject == API { "the API" } else { subject });
     let budget = duration_value(budget);
-    format!(
-        "{name} has failed for {budget}, which is all that `{setting}` allows; a resumed run gets this time again"
-    )
+    format!("{name} has been down for {budget}, the limit set by `{setting}`; resuming resets the counter")
 }

@@ -84,7 +84,7 @@ impl Watch {
             () = cx.ports.clock.sleep(QUIET) => {}
         }
         let text =
-            format!("kup pulls the images of {}{}", title(&samples[0].workload), and_more(samples.len()));
+            format!("pulling the images of {}{}", title(&samples[0].workload), and_more(samples.len()));
         waiting(Reason::from(text).awaiting(Awaited::Applications));
         let findings = tests.await;
         // The pulls do not count towards the time that applications have to recover.
@@ -169,7 +169,9 @@ impl Watch {
     async fn get_image(&self, cx: &Context, own: &Node, node: &Node, container: &Container) -> Pull {
         let image = image_of(container);
         let Some(host) = host_of(cx, node) else {
-            return Pull::Untested("images are not tested without ssh to a Linux node".to_string());
+            return Pull::Untested(
+                "image pulls are not tested without SSH access to a Linux node".to_string(),
+            );
         };
         if !has_policy(container, "Always") && node.metadata.name != own.metadata.name {
             let copy = pull::find_copy(&host, image).await;
@@ -230,9 +232,8 @@ impl Watch {
         if let Some(metadata) = new.pod["metadata"].as_object_mut() {
             metadata.remove("name");
         }
-        let admitted = api::call("create a pod in a dry run", dry_run(&self.kube, sample, &new.pod, None))
-            .await
-            .or_log();
+        let admitted =
+            api::call("create a pod (dry run)", dry_run(&self.kube, sample, &new.pod, None)).await.or_log();
 
         let spec = &admitted.as_ref().unwrap_or(&new.pod)["spec"];
         let all =
@@ -279,7 +280,7 @@ fn finding(sample: &Sample, image: &str, node: &str) -> Finding {
     let workload = &sample.workload;
     let pods = if sample.is_only_pod { "only pod" } else { "pods" };
     let text = format!(
-        "the {pods} of {} could not start again: image {image} was not found from {node}",
+        "the {pods} of {} would not restart: image {image} was not found when pulled on {node}",
         title(workload)
     );
     let hint = format!(

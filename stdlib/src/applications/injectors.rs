@@ -179,7 +179,7 @@ impl Watch {
 
         let mut state = self.state();
         if !is_complete {
-            state.warn("kup may not list mutating webhooks or their Services, so evicted pods can lose their sidecars".into());
+            state.warn("kup is not allowed to list mutating webhooks or their Services, so evicted pods may lose their sidecars".into());
         }
         state.injectors = injectors;
         state.injectors_at = Some(self.now());
@@ -223,7 +223,7 @@ impl Watch {
 
         let client = title(state.pods.name(state.awaited_client(uid, kept, now)?));
         let reason =
-            Reason::from(format!("it is the last pod of a mutating webhook, so {client} moves first"));
+            Reason::from(format!("it is the last pod of a mutating webhook, so {client} is evicted first"));
         Some(Hold::ForClient(reason.awaiting(Awaited::Applications)))
     }
 

@@ -92,7 +92,7 @@ impl Watch {
 pub(crate) async fn has_autoscaler_status(kube: &kube::Client) -> Result<bool> {
     let status = api::get(kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
     let Some(status) = if_available(api::find("look for Cluster Autoscaler", status).await)? else {
-        let gap = "kup may not read the Cluster Autoscaler status, so it does not protect drained nodes from scale-down";
+        let gap = "kup is not allowed to read the Cluster Autoscaler status, so it does not protect drained nodes from scale-down";
         warn_in_step(gap.into());
         return Ok(false);
     };

@@ -31,7 +31,7 @@ impl Watch {
         let has_homeless = {
             let state = self.state();
             if let Some(unknown) = state.sight.problem(Duration::ZERO) {
-                return Ok(Some(Reason::from("kup reads the pods of the cluster").because(unknown)));
+                return Ok(Some(Reason::from("listing the cluster's pods").because(unknown)));
             }
             let mut workloads = note.takes.keys().filter_map(|name| state.pods.id_of(name));
             workloads.any(|index| state.pods.workloads[index].homeless > 0)
@@ -85,20 +85,20 @@ impl Watch {
     fn first_change(&self, node: &LiveNode, note: &NodeNote) -> Option<String> {
         for condition in &node.problems {
             if !is_good(condition) && !note.conditions.contains(condition) {
-                return Some(format!("has the new condition {condition}"));
+                return Some(format!("has a new condition: {condition}"));
             }
         }
 
         for condition in &note.conditions {
             if is_good(condition) && !node.problems.contains(condition) {
-                return Some(format!("has lost the condition {condition}"));
+                return Some(format!("no longer has the condition {condition}"));
             }
         }
 
         for taint in &node.taints {
             let is_new = taint.key != UNSCHEDULABLE && !note.taints.contains(&taint.key);
             if is_new && taint.effect != "PreferNoSchedule" && !self.is_in_playbook(&taint.key) {
-                return Some(format!("has the new taint {}:{}", taint.key, taint.effect));
+                return Some(format!("has a new taint: {}:{}", taint.key, taint.effect));
             }
         }
         None
@@ -132,8 +132,8 @@ impl Watch {
                         format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));
                     return Ok(Some(Obstacle::other(name, reason)));
                 }
-                Some(_) => format!("{} worked on {node} before its drain", title(name)),
-                None => format!("{} has no pod on {node}, and had one before its drain", title(name)),
+                Some(_) => format!("{} was healthy on {node} before the drain", title(name)),
+                None => format!("{} has no pod on {node}, but had one before the drain", title(name)),
             };
 
             // The playbook may have removed it on purpose.

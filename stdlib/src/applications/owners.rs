@@ -29,7 +29,7 @@ impl Watch {
             return Ok(None);
         }
         if let Some(Look::Unknown(why)) = self.look_without_pods(&cx.key) {
-            return Ok(Some(Verdict::Waits(Reason::from("kup reads the pods of the cluster").because(why))));
+            return Ok(Some(Verdict::Waits(Reason::from("listing the cluster's pods").because(why))));
         }
 
         let mut workloads: Vec<WorkloadId> =

@@ -27,7 +27,7 @@ pub(super) enum Pull {
 }
 
 pub(super) fn untested(image: &str, why: &str) -> String {
-    format!("image {image} is not tested: {why}")
+    format!("image {image} was not tested: {why}")
 }
 
 /// Returns the size of an image, if a node reports it. A node lists only its 50 largest images, with their registries.
@@ -70,7 +70,7 @@ pub(super) async fn pull(cx: &Context, host: &Host, node: &Node, image: &str, si
         biased;
         result = crictl(host, Command::change(["crictl", "pull", image]), image, is_not_found) => result,
         () = cx.ports.clock.sleep(TIMEOUT) => {
-            Pull::Untested(untested(image, &format!("its pull takes more than {}", duration_value(TIMEOUT))))
+            Pull::Untested(untested(image, &format!("the pull timed out after {}", duration_value(TIMEOUT))))
         }
     }
 }
@@ -96,7 +96,7 @@ async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str)
     if output.ok() {
         Pull::Present
     } else if failure::is_missing(&output) {
-        Pull::Untested("images are not tested on nodes without `crictl`".to_string())
+        Pull::Untested("image pulls are not tested on nodes without `crictl`".to_string())
     } else if is_missing(error) {
         Pull::NotFound
     } else {

@@ -32,7 +32,7 @@ impl Action for WaitApplications {
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let node = args::node_of(cx)?;
-        let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("kup has taken no pods".into())) };
+        let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("no pods were evicted".into())) };
         Ok(match watch.judge(node, watch.look_at_recovery(node).await).await? {
             Some((mut reason, again)) => {
                 reason.lets_next_begin = watch.lets_next_begin(node).await;
@@ -101,7 +101,7 @@ impl State {
     fn summary(&mut self, node: &str, only_warns: bool) -> Note {
         let mut warnings = self.new_warnings();
         let Some(note) = self.notes.nodes.get(node) else {
-            return Note::from("kup has noted no pods").with_warnings(warnings);
+            return Note::from("no pods were recorded before the drain").with_warnings(warnings);
         };
 
         let short = self.short_workloads(node, |index| self.pods.workloads[index].available(), |_| 0);
@@ -117,7 +117,7 @@ impl State {
         };
         let ended: Vec<String> = note.ends.iter().map(|name| title(name)).collect();
         if !ended.is_empty() {
-            text += &format!("; evicted, and not waited for: {}", first_of(&ended, MOST_NAMED));
+            text += &format!("; evicted without waiting for a replacement: {}", first_of(&ended, MOST_NAMED));
         }
         Note::from(text).with_warnings(warnings)
     }

@@ -199,7 +199,7 @@ impl Watch {
             let state = self.state();
             match &state.sight {
                 Sight::Forbidden => return Ok(Round::Evict(None)),
-                Sight::Unread => return Ok(Round::Wait("kup reads the pods of the cluster".into())),
+                Sight::Unread => return Ok(Round::Wait("listing the cluster's pods".into())),
                 Sight::Broken(why) => return Ok(Round::Wait(why.clone())),
                 Sight::Watching | Sight::Listed(_) => {}
             }
@@ -249,10 +249,10 @@ impl Watch {
             Answer::Surge => Round::Surge,
             Answer::Delay => Round::Wait("another pod of its workload must be replaced first".into()),
             Answer::Rollout => {
-                Round::Wait("the controller manager has not seen the change of its Deployment yet".into())
+                Round::Wait("the controller manager has not observed the change to its Deployment yet".into())
             }
             Answer::Successor => {
-                Round::Wait("it has just become Ready in a rollout of its Deployment".into())
+                Round::Wait("it only just became Ready, and its Deployment is rolling out".into())
             }
             Answer::Injector(Hold::ForClient(reason)) => Round::Wait(reason),
             Answer::Injector(Hold::ForInjector(obstacle)) => {

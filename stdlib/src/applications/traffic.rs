@@ -123,7 +123,7 @@ impl Watch {
         let mut advertisements = Vec::new();
         for resource in ADVERTISEMENTS {
             let path = format!("/apis/metallb.io/v1beta1/{resource}");
-            let what = "list the advertisements of MetalLB";
+            let what = "list the MetalLB advertisements";
             let Some(found) = api::objects(what, &self.kube, &path, ListParams::default()).await? else {
                 return Ok(Balancers { services, ..Balancers::default() });
             };
@@ -151,8 +151,8 @@ impl Watch {
         for service in &all.services {
             let name = balancers::name(service);
             if all.advertisements.is_none() && pool_of(service).is_some() {
-                let text = "kup lacks the right to list l2advertisements and bgpadvertisements of metallb.io, so it takes no \
-                            node out of a load balancer";
+                let text = "kup is not allowed to list MetalLB's l2advertisements and bgpadvertisements, \
+                            so it does not remove nodes from load balancers";
                 self.state().warn(text.to_string());
                 return Ok(None);
             }

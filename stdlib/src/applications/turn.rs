@@ -75,7 +75,7 @@ impl State {
         }
 
         let reason = format!(
-            "{} cannot spare more pods while {} is out of service",
+            "{} cannot lose more replicas while {} is out of service",
             title(&obstacle.place),
             plan::names(&others)
         );

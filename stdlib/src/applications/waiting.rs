@@ -329,9 +329,9 @@ fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
 
     let finding = NOT_RECOVERED.at(&obstacle.place, &failure.message);
     let hint = if obstacle.keeps_last_pod {
-        "kup keeps its last ready pod; repair it, then resume the run. If you accept it instead, kup evicts this pod too"
+        "kup will not evict its last ready pod; fix the workload, then resume the run. If you accept the finding, kup evicts that pod too"
     } else {
-        "kup takes no further pods of it; repair it or accept it as it is, then resume the run"
+        "kup will not evict more of its pods; fix the workload or accept the finding, then resume the run"
     };
     let hint = Advice::join([&Advice::from(hint), &failure.hint]);
     Failure { findings: vec![finding], pauses: true, ..failure.with_hint(hint) }

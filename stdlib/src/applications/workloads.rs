@@ -166,7 +166,7 @@ impl State {
         let numbers = if available >= need && size > 1 {
             format!("{} has {ready} of {size}", title(&name))
         } else {
-            format!("{} has {ready}, {need} before", title(&name))
+            format!("{} has {ready} (was {need})", title(&name))
         };
         let reason = match &pod {
             None if available > steady => {
@@ -177,7 +177,7 @@ impl State {
                 Reason::from(numbers).because("its controller has not created a new pod")
             }
             Some(_) if available >= need && size < 2 => {
-                format!("{} starts a new pod first", title(&name)).into()
+                format!("{} is starting a surge pod", title(&name)).into()
             }
             _ => numbers.into(),
         };
@@ -280,7 +280,7 @@ impl Watch {
                 // Pods can outlive their controller.
                 Found::Missing => Controller { is_deleted: true, ..Controller::default() },
                 Found::Forbidden(right) => {
-                    state.warn(format!("kup lacks the right `{right}`, so it takes a scale-down of such a workload for missing pods"));
+                    state.warn(format!("kup is not allowed to {right}, so it treats a scale-down of these workloads as missing pods"));
                     Controller::default()
                 }
                 Found::UnknownKind => Controller::default(),

@@ -36,11 +36,11 @@ pub(crate) fn stopped_by_batches(
         }
 
         let Shortage { ready, wanted, .. } = short;
-        let majority = if *ready > 0 { ", which is no majority" } else { "" };
+        let majority = if *ready > 0 { " (less than a majority)" } else { "" };
         let text = format!(
             "{name} would have {ready} of {wanted} pods{majority}, because several of its nodes are drained together"
         );
-        let hint = "use a smaller `batch` for these nodes, or give the application a disruption budget";
+        let hint = "use a smaller `batch` for these nodes, or add a PDB for the workload";
         findings.push((drain.step.clone(), BATCH_TOO_LARGE.at(name, text).with_hint(hint)));
     }
     findings

@@ -173,8 +173,8 @@ impl BudgetState {
     /// Returns why it keeps pods on their node for some time.
     pub(super) fn delay(&self) -> String {
         match self.operator {
-            Some(operator) => format!("budget {self}: {} {}", operator.name, operator.does),
-            None => format!("budget {self} needs {} of its {} pods", self.needed, self.expected),
+            Some(operator) => format!("PDB {self}: {} {}", operator.name, operator.does),
+            None => format!("PDB {self} needs {} of its {} pods", self.needed, self.expected),
         }
     }
 
@@ -188,7 +188,7 @@ impl BudgetState {
                     "" => format!(", and {} has no other instance", manager.name),
                     webhook => format!(", and the webhook `{webhook}` of {} is not installed", manager.name),
                 });
-                return format!("budget {self} {why}{}", lacks.unwrap_or_default());
+                return format!("PDB {self} {why}{}", lacks.unwrap_or_default());
             }
             (None, Some(why), _) => (format!("{needed} pods"), Reason::from(why)),
             (None, None, Some(why)) if healthy == needed => {
@@ -198,7 +198,7 @@ impl BudgetState {
             (None, None, None) => return self.delay(),
         };
 
-        Reason::from(format!("budget {self} needs {has}")).because(why).to_string()
+        Reason::from(format!("PDB {self} needs {has}")).because(why).to_string()
     }
 
     /// Adds the change that one drain needs to those of the others.
@@ -221,11 +221,10 @@ impl BudgetState {
 
         let owner = self.owner.as_ref()?;
         Some(match self.manager.filter(|manager| self.operator.is_none() && !manager.webhook.is_empty()) {
-            Some(manager) => format!(
-                "install `{}`; do not change budget {self}, because {owner} creates it again",
-                manager.webhook
-            ),
-            None => format!("no change is known, because {owner} creates budget {self} again"),
+            Some(manager) => {
+                format!("install `{}`; do not edit PDB {self}, because {owner} recreates it", manager.webhook)
+            }
+            None => format!("no known fix, because {owner} recreates PDB {self}"),
         })
     }
 

@@ -126,7 +126,7 @@ impl Cluster {
         let (node, homeless) = homeless.into_iter().find(|(_, homeless)| all - homeless < needed)?;
         let homeless = count(homeless, "pod");
         Some(format!(
-            "the drain of {node} cannot end: no other node can take {homeless} of budget {budget}, which needs {needed} healthy of {all}"
+            "the drain of {node} cannot finish: no other node can run {homeless} of PDB {budget}, which needs {needed} of {all} healthy"
         ))
     }
 }

@@ -17,13 +17,13 @@ use crate::scheduling::budgets::{allow_second_pod, commands};
 use crate::scheduling::webhooks::Webhook;
 
 /// The fix for pods that find no room after their node has left.
-const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
+const ADD_NODES: &str = "add nodes that can run these pods, because the drained nodes are deleted";
 
 /// How many nodes that a person has cordoned are tried, because each try plays the whole run.
 const MOST_CORDONED: usize = 5;
 
 /// The fix for pods that are still blocked after all changes.
-const NO_CHANGE: &str = "no change of the budget helps; move these pods by hand, or leave their node out";
+const NO_CHANGE: &str = "changing the PDB does not help; move these pods manually, or exclude their node";
 
 /// Some changes, and the run that follows from them.
 struct Trial {
@@ -144,10 +144,9 @@ impl Cluster {
         // The setting leaves nothing behind in the cluster, but it must not double other applications.
         let doubled = self.doubled_by_setting();
         if doubled.is_subset(all) {
-            let question =
-                "Start a second pod first? Each Deployment with one replica then runs two pods for a moment.";
-            let effect = " starts a second pod first, and the budget can stay as it is. \
-                Use it only if each Deployment with one replica may run two pods for a moment";
+            let question = "Start a surge pod before each eviction? Single-replica Deployments will briefly run two pods.";
+            let effect = " starts a surge pod first, so the PDB can stay unchanged. Use it only if every \
+                single-replica Deployment can safely run two pods for a moment";
             return Advice::new("", Remedy::offer("surge", "true", question), effect);
         }
 
@@ -329,12 +328,12 @@ fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&Webhook>) -> 
 
     // The pods of the last budget must be counted after the others are deleted.
     budgets.sort_by_key(|budget| !budget.change.is_deleted);
-    let repair = webhook
-        .map(|webhook| Advice::from(webhook.or_fail_open(&format!("repair the webhook {}", webhook.name))));
+    let repair =
+        webhook.map(|webhook| Advice::from(webhook.or_fail_open(&format!("fix webhook {}", webhook.name))));
     let changes: Vec<Advice> =
         repair.into_iter().chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
     if changes.is_empty() {
-        return "the changes for the other drains also help here".into();
+        return "the fixes for the other drains also unblock this one".into();
     }
 
     // The commands alone help only if a person has nothing else to do.

@@ -47,10 +47,10 @@ impl Danger {
         };
         let (what, fix) = match loss.kind {
             LossKind::EmptyDirs => {
-                ("the data in its emptyDir", "check that these data are only a cache, or save them before")
+                ("its emptyDir data", "check that the data is disposable, or back it up first")
             }
             LossKind::BarePod => {
-                ("this pod, and no controller creates it again", "create it again after the run")
+                ("this pod, and no controller will recreate it", "recreate it after the run")
             }
             LossKind::Job | LossKind::Machine => return None,
         };
@@ -61,7 +61,7 @@ impl Danger {
             application: loss.application.clone(),
             certain: true,
             text: format!("the drain of {} deletes {what}", loss.nodes()),
-            fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`").into(),
+            fix: format!("{fix}; then confirm with `--accept {finding} --why \"...\"`").into(),
             accepted,
         })
     }
@@ -155,25 +155,31 @@ impl Played<'_> {
                 let at_once = (app.need - floor).max(1) as u64;
                 let time_for_all = (app.need as u64).div_ceil(at_once) * slowest_move(app);
                 let why = format!(
-                    "its disruption budget holds a drain until new pods are ready. Each needs {start}, and a drain times out after {limit}"
+                    "its PDB blocks the drain until new pods are Ready. Each takes {start} to start, and the drain times out after {limit}"
                 );
                 (why, self.longer_drain(timeout, time_for_all + app.grace * 1000))
             }
             Pause::SlowStop => {
                 let grace = duration(app.grace * 1000);
-                let why = format!("its pods may take {grace} to stop, and a drain times out after {limit}");
+                let why =
+                    format!("its pods may take {grace} to terminate, and the drain times out after {limit}");
                 (why, self.longer_drain(timeout, timeout.ms + app.grace * 1000))
             }
-            Pause::NoNode => {
-                ("its new pods find no node".to_string(), "add or uncordon a node that can run them".into())
-            }
+            Pause::NoNode => (
+                "its new pods would stay Pending".to_string(),
+                "add or uncordon a node that can run them".into(),
+            ),
             Pause::Blocked => (
-                "its disruption budget does not release its pods".to_string(),
+                "its PDB blocks the eviction of its pods".to_string(),
                 "add a node that can run them, or use a smaller `batch`".into(),
             ),
             Pause::LastPod => (
-                "only one of its pods is Ready. kup keeps this pod until another one is Ready".to_string(),
-                format!("repair it, or let it stop with `--accept {} --why \"...\"`", app.finding()).into(),
+                "only one of its pods is Ready, and kup will not evict it until another one is".to_string(),
+                format!(
+                    "fix the workload, or accept its downtime with `--accept {} --why \"...\"`",
+                    app.finding()
+                )
+                .into(),
             ),
         };
 
@@ -197,7 +203,7 @@ impl Played<'_> {
         }
 
         let why = format!(
-            ", because a new pod needs {}, and kup waits for {}",
+            ", because a new pod takes {} to start, and kup waits only {}",
             duration(app.start_ms()),
             duration(limit)
         );
@@ -227,7 +233,7 @@ impl Played<'_> {
     /// Says how to give a drain more time.
     fn longer_drain(&self, timeout: Timeout, needed: u64) -> Advice {
         if self.is_by_provider {
-            return "let its budget release more pods at once, or let its pods stop and start sooner".into();
+            return "allow more disruptions in its PDB, or make its pods stop and start faster".into();
         }
 
         let time = duration(needed.max(2 * timeout.ms).next_multiple_of(TEN_MINUTES));
@@ -235,7 +241,7 @@ impl Played<'_> {
         let for_gpus = self.has_gpus(timeout.node).then_some("gpu_drain_timeout");
         match for_gpus.into_iter().chain(["drain_timeout"]).find(is_used) {
             Some(setting) => Advice::new("add ", Remedy::set(setting, time), ""),
-            None => format!("give the drain `timeout {time}` in the playbook").into(),
+            None => format!("set `timeout {time}` on the drain in the playbook").into(),
         }
     }
 
@@ -254,6 +260,6 @@ fn slowest_move(app: &App) -> u64 {
 }
 
 fn pause(app: &App, certain: bool, rest: &str, fix: Advice) -> Danger {
-    let text = format!("the run {} pause{rest}", if certain { "will" } else { "can" });
+    let text = format!("the run {} pause{rest}", if certain { "will" } else { "may" });
     Danger { kind: DangerKind::Pause, application: app.name.clone(), certain, text, fix, accepted: false }
 }

@@ -325,7 +325,7 @@ pub async fn of_plan(
     } else if !replaced.is_empty() {
         let nodes = count(replaced.len(), "node");
         unknown.push(format!(
-            "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
+            "the plan deletes {nodes}; kup assumes that your commands add as many identical nodes"
         ));
     }
     for turn in turns.iter().filter(|turn| turn.drain.as_ref().is_some_and(|drain| drain.leaves)) {
@@ -501,7 +501,9 @@ async fn add_pods(
     if is_allowed {
         return Ok(None);
     }
-    Ok(Some(format!("kup lacks the right `{right}`, so it assumes that no virtual machine migrates")))
+    Ok(Some(format!(
+        "kup is missing the permission `{right}`, so it assumes that no virtual machine migrates"
+    )))
 }
 
 /// Returns the name of the node that replaces an old one.

@@ -331,12 +331,12 @@ impl Placement {
     pub(super) fn why_none(&self, demand: &Demand) -> String {
         let nodes = &self.node_sets[demand.node_set];
         if self.is_pinned(demand) {
-            return "no other node may run it because of taints, node selectors or volumes".to_string();
+            return "no other node can run it because of taints, node selectors or volumes".to_string();
         }
 
         let open: Vec<&NodeId> = nodes.iter().filter(|node| !self.nodes[**node].is_out).collect();
         if open.is_empty() {
-            return "all other nodes that may run it are out of service".to_string();
+            return "all other nodes that can run it are out of service".to_string();
         }
 
         let is_short = |(resource, amount): &&(usize, i64)| {
@@ -345,10 +345,10 @@ impl Placement {
         let short =
             demand.resources.iter().find(is_short).map(|(resource, _)| self.resources[*resource].as_str());
         match short {
-            Some(PODS) => "every other node has its maximum number of pods".to_string(),
+            Some(PODS) => "every other node is at its pod limit".to_string(),
             Some(resource) => format!("no other node has enough free {resource} for it"),
             None if demand.rules.is_empty() => "no other node has room for it".to_string(),
-            None => "its affinity or topology spread allows no other node with room".to_string(),
+            None => "its affinity or topology spread constraints rule out every node with room".to_string(),
         }
     }
 

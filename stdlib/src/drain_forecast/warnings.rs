@@ -83,13 +83,13 @@ fn broken_before(cluster: &Cluster) -> Option<Finding> {
     }
 
     let names = first_of(&broken, MOST_NAMED);
-    Some(Finding::plain(format!("kup will not wait for pods that are not Ready now: {names}")))
+    Some(Finding::plain(format!("kup will not wait for pods that are already unready: {names}")))
 }
 
 /// Names the volumes of Longhorn whose only healthy replica is on a node that is drained.
 async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<Option<Finding>> {
     let list = async |kind: &str| {
-        let what = format!("list the {kind} of Longhorn");
+        let what = format!("list the Longhorn {kind}");
         let objects = api::objects(&what, kube, &format!("{LONGHORN}/{kind}"), ListParams::default()).await;
         objects.map(Option::unwrap_or_default)
     };
@@ -123,9 +123,8 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
     }
 
     let volumes = first_of(&last, MOST_NAMED);
-    let text = format!(
-        "Longhorn keeps the only healthy replica of a volume on its node, so the drain cannot end: {volumes}"
-    );
-    let hint = format!("add a replica, or change its setting `node-drain-policy`, which is `{policy}`");
+    let text =
+        format!("Longhorn blocks the drain of a node that has a volume's last healthy replica: {volumes}");
+    let hint = format!("add a replica, or change Longhorn's `node-drain-policy` (currently `{policy}`)");
     Ok(Some(Finding::plain(text).with_hint(hint)))
 }

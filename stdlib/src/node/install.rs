@@ -71,8 +71,9 @@ pub(crate) fn may_go_down(cx: &Context) -> bool {
 
 /// Returns the failure of a step that would go back without `down=allow`. `what` are the packages or the programs.
 pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
-    Failure::last(format!("{} has newer {what} than {version}", host.name))
-        .with_hint("name a version that is not older; to go back on purpose, write `down=allow`, or use std/rollback-worker")
+    Failure::last(format!("{} has {what} newer than {version}", host.name)).with_hint(
+        "specify the same or a newer version; to downgrade, set `down=allow` or use std/rollback-worker",
+    )
 }
 
 /// Finds the packages of a version in the repository of a host.
@@ -81,7 +82,7 @@ async fn resolve(packages: &Packages<'_>, names: &[String], version: &Version) -
         return Ok(exact);
     }
     // The package index may be outdated if the new version is a patch release of the same minor release.
-    let hint = format!("put `package repository minor={}` before this step", version.minor());
+    let hint = format!("add `package repository minor={}` before this step", version.minor());
     packages.resolve_anew(names, version).await?.ok_or_else(|| packages.lacks(names, version).with_hint(hint))
 }
 
@@ -195,7 +196,7 @@ mod tests {
             .says("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0", "");
         let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
-        assert_eq!(failure.hint, "put `package repository minor=v1.34` before this step");
+        assert_eq!(failure.hint, "add `package repository minor=v1.34` before this step");
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ impl Action for Install {
             return Ok(done(format!("{} has {version}", host.name)));
         };
         if *newest > version && !install::may_go_down(cx) {
-            return Err(install::newer(&host, "programs", &version));
+            return Err(install::newer(&host, "binaries", &version));
         }
         if *newest < version && args::is(cx, "down", "only") {
             return Ok(done(format!("{} has nothing newer than {version}", host.name)));

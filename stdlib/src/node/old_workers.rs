@@ -91,12 +91,12 @@ impl Action for MarkOldWorkers {
 
     async fn check(&self, cx: &Context) -> Result<Check> {
         if let Some(node) = open_control_plane(cx) {
-            return Ok(done(format!("no marks, because {node} would take most of the evicted pods")));
+            return Ok(done(format!("not tainted, because {node} would receive most of the evicted pods")));
         }
         let old = old_workers(cx, &api::client(&cx.ports)?).await?;
         Ok(match wanting(&old, mark).len() {
-            0 => done("no old workers to mark"),
-            unmarked => needs(count(unmarked, "old worker"), "marked"),
+            0 => done("no old workers to taint"),
+            unmarked => needs(count(unmarked, "old worker"), "tainted"),
         })
     }
 
@@ -122,8 +122,8 @@ impl Action for UnmarkWorkers {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         Ok(match wanting(&nodes, unmark).len() {
-            0 => done("no worker is marked"),
-            marked => needs(count(marked, "marked worker"), "unmarked"),
+            0 => done("no worker is tainted"),
+            marked => needs(count(marked, "tainted worker"), "untainted"),
         })
     }
 
@@ -181,11 +181,11 @@ mod tests {
         assert_eq!(MarkOldWorkers.check(&cx).await, Ok(needs("2 old workers", "marked")));
         MarkOldWorkers.start(&cx, &Value::None).await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk", OLD], vec![OLD], vec![]]);
-        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(Check::Done("no old workers to mark".into())));
+        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(Check::Done("no old workers to taint".into())));
         assert_eq!(UnmarkWorkers.check(&cx).await, Ok(needs("2 marked workers", "unmarked")));
         UnmarkWorkers.start(&cx, &Value::None).await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk"], vec![], vec![]]);
-        assert_eq!(UnmarkWorkers.check(&cx).await, Ok(Check::Done("no worker is marked".into())));
+        assert_eq!(UnmarkWorkers.check(&cx).await, Ok(Check::Done("no worker is tainted".into())));
     }
 
     #[tokio::test]
@@ -195,7 +195,7 @@ mod tests {
         MarkOldWorkers.start(&cx, &Value::None).await.unwrap();
         cordon::cordon(cx.ports.kube.as_ref().unwrap(), "w1", "run-1").await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk"], vec![OLD], vec![]]);
-        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(Check::Done("no old workers to mark".into())));
+        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(Check::Done("no old workers to taint".into())));
         MarkOldWorkers.undo(&cx, &Value::None).await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk"], vec![], vec![]]);
     }

@@ -80,14 +80,17 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
         .any(|step| step.work.is_wanted() && step.arg(Role::Tests) == Some(&Value::Bool(true)));
 
     let steps = [
-        (moves_leader && members > 1, "moves etcd's leader"),
+        (moves_leader && members > 1, "moves the etcd leader"),
         (lists_members && moves_leader && members > 2 && is_minor_upgrade, "patches `--etcd-servers`"),
-        (stops_gracefully && has_other_server && is_minor_upgrade, "stops static pods before a new kubelet"),
-        (ends_old_server, "ends old API servers"),
-        (closes_port && has_other_server, "closes the port of an API server"),
-        (marks_for_balancers && around.has_balancers, "takes nodes out of load balancers"),
-        (marks_for_autoscalers && around.has_autoscaler, "marks nodes for the autoscaler"),
-        (keeps_limits, "keeps the limits of the old runtime"),
+        (
+            stops_gracefully && has_other_server && is_minor_upgrade,
+            "stops static pods before kubelet upgrades",
+        ),
+        (ends_old_server, "stops old API servers"),
+        (closes_port && has_other_server, "closes the API server port"),
+        (marks_for_balancers && around.has_balancers, "removes nodes from load balancers"),
+        (marks_for_autoscalers && around.has_autoscaler, "protects nodes from scale-down"),
+        (keeps_limits, "keeps the old runtime's ulimits"),
         (tests || (has_checkpoints && !plan.turns_off("node_test")), "starts test pods"),
     ];
     let mut all = Vec::from_iter(around.address_holder.iter().map(|holder| format!("stops {holder}")));

@@ -19,7 +19,7 @@ impl Action for PackageRepository {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
         if self.0 == Project::CriO && !has_crio(&host).await? {
-            return Ok(done(format!("{} does not run CRI-O from the package cri-o", host.name)));
+            return Ok(done(format!("{} does not run CRI-O from the cri-o package", host.name)));
         }
 
         let packages = Packages::of(&host).await?.of_project(self.0);
@@ -28,18 +28,18 @@ impl Action for PackageRepository {
             Ok(file) => file,
             Err(failure) if base.is_some() => return Err(failure),
             Err(_) if has(&packages, self.0, minor).await? => {
-                return Ok(done(format!("a repository of {} offers {minor}", host.name)));
+                return Ok(done(format!("a repository on {} provides {minor}", host.name)));
             }
             Err(_) => return Ok(needs("", format!("an index with {minor}"))),
         };
         if args::is(cx, "down", "only") && file.minors().last().is_some_and(|newest| *newest < minor) {
-            return Ok(done(format!("{} names a release before {minor}", file.path)));
+            return Ok(done(format!("{} points to a release older than {minor}", file.path)));
         }
 
         let stale =
             fetches(cx) && TrustedKey::find(&packages, &file).await?.is_some_and(|key| key.is_old(cx));
         if file.pointed_at(minor, base) == file && !stale && has(&packages, self.0, minor).await? {
-            return Ok(done(format!("{} names {minor}", file.path)));
+            return Ok(done(format!("{} points to {minor}", file.path)));
         }
         Ok(needs_with(old_repository::minors(&file), minor.to_string(), old_repository::state(cx, file)))
     }
@@ -60,7 +60,7 @@ impl Action for PackageRepository {
         };
         // Restore the old file, so that the node does not keep a repository that it cannot read.
         let Err(also) = old.write(&host).await else { return Err(failure) };
-        Err(failure.with_hint(format!("write {} back on {}: {}", old.path, host.name, also.message)))
+        Err(failure.with_hint(format!("restore {} on {}: {}", old.path, host.name, also.message)))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
@@ -92,7 +92,7 @@ async fn update_index(packages: &Packages<'_>, project: Project, minor: Minor) -
     }
     updated?;
 
-    let failure = Failure::last(format!("no repository of {} offers {minor}", packages.host.name));
+    let failure = Failure::last(format!("no repository on {} provides {minor}", packages.host.name));
     Err(match Repository::find(packages).await? {
         Ok(_) => failure,
         Err(why) => failure.because(why.message).with_hint(why.hint),
@@ -118,8 +118,8 @@ async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Resu
     if has(packages, new.project, minor).await? {
         return Ok(());
     }
-    Err(Failure::last(format!("the repository has no packages of {minor}"))
-        .with_hint("check whether this minor has been released, and whether your mirror has it"))
+    Err(Failure::last(format!("the repository has no {minor} packages"))
+        .with_hint("check that this minor version has been released, and that your mirror has it"))
 }
 
 /// Returns the part of the mirror's URL before `/v1.34/`, or `None` if no mirror is set.
@@ -132,8 +132,9 @@ pub(crate) fn base(cx: &Context) -> Result<Option<&str>> {
     if plain && Project::Kubernetes.end_in(short) == Some(short.len()) {
         return Ok(Some(short));
     }
-    Err(Failure::last(format!("`{base}` is not the address of a mirror of the Kubernetes packages"))
-        .with_hint("write the part before the minor, such as https://mirror.example/core:/stable:"))
+    Err(Failure::last(format!("`{base}` is not a valid Kubernetes package mirror URL")).with_hint(
+        "use the part of the URL before the minor version, such as https://mirror.example/core:/stable:",
+    ))
 }
 
 /// Returns whether the step downloads the signing key.

@@ -41,7 +41,7 @@ impl Action for Reboot {
         }
         if asked.is_none() && !RebootArgs::of(cx)?.always && !needs_reboot(&host).await? {
             let name = &host.name;
-            return Ok(done(format!("nothing on {name} asks for a reboot; `always=true` reboots it anyway")));
+            return Ok(done(format!("{name} does not need a reboot; `always=true` forces one")));
         }
         let now = format!("boot {}", boot.split('-').next().unwrap_or_default());
         Ok(needs_with(now, "a new boot", Value::Text(boot)))
@@ -58,7 +58,7 @@ impl Action for Reboot {
             Err(error) => return Err(failure::shell(&error)),
         }
         let handle = handle::write(&Handle { boot: boot.to_string(), outage: None });
-        Ok(pending(&handle, format!("{} goes down", host.name), POLL_INTERVAL))
+        Ok(pending(&handle, format!("{} is shutting down", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -70,14 +70,16 @@ impl Action for Reboot {
         };
         let mut known: Handle = handle::read(handle)?;
         if boot == known.boot {
-            return Ok(pending(handle, format!("{} has not gone down yet", host.name), POLL_INTERVAL));
+            return Ok(pending(handle, format!("{} has not shut down yet", host.name), POLL_INTERVAL));
         }
         let is_node = host.node.as_ref().is_none_or(|node| !node.outside_cluster);
         if let Some(kube) = cx.ports.kube.as_ref().filter(|_| is_node) {
             // The apiserver may run on this node and may still be starting, so errors are not failures.
             let reason = match api::live_node(kube, &host.name).await {
                 Ok(node) if node.boot_id == boot => health::node::problem(&node),
-                Ok(_) => Some(format!("the kubelet of {} has not reported the new boot", host.name).into()),
+                Ok(_) => {
+                    Some(format!("the kubelet on {} has not reported the new boot ID", host.name).into())
+                }
                 Err(failure) => {
                     Some(health::servers::explain_outage(cx, failure.reason(), &mut known.outage).await)
                 }
@@ -139,7 +141,7 @@ mod tests {
         assert_eq!(now, "boot old");
         let Progress::Pending { handle, .. } = Reboot.start(&cx, &before).await.unwrap() else { panic!() };
         assert_eq!(fixture.content(MARKER).as_deref(), Some("old-1\n"));
-        assert_eq!(poll(&cx, &handle).await, "n1 has not gone down yet");
+        assert_eq!(poll(&cx, &handle).await, "n1 has not shut down yet");
         let fixture = fixture.file(BOOT_ID, "new-1\n");
         assert_eq!(poll(&cx, &handle).await, "the kubelet of n1 has not reported the new boot");
         booted(&fixture, "new-1");

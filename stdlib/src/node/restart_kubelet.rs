@@ -232,18 +232,18 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
 
     let unit = Unit::of(host, name).await?;
     if unit.state == "activating (start)" {
-        return Ok(Some(format!("waiting for {name} of {} to start", host.name).into()));
+        return Ok(Some(format!("waiting for {name} on {} to start", host.name).into()));
     }
 
     // The counter of systemd starts at 0 again if a user restarts the unit.
     let loops = unit.restarts.saturating_sub(base);
     // After `systemctl restart --no-block`, the old process ends first. Its journal says nothing about the new one.
     if loops == 0 && unit.state.starts_with("deactivating") {
-        return Ok(Some(format!("waiting for {name} of {} to stop", host.name).into()));
+        return Ok(Some(format!("waiting for {name} on {} to stop", host.name).into()));
     }
 
     if !active || loops > 0 {
-        let looping = format!("the {name} of {} does not stay up: {}", host.name, unit.state);
+        let looping = format!("{name} on {} is crash-looping: {}", host.name, unit.state);
         let failure = with_journal(host, Failure::transient(looping.clone()), name).await;
         if (!active && failure.class == Class::Final)
             || loops >= MOST_RESTARTS
@@ -282,7 +282,7 @@ async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem>
     if known.lease.is_some() && renewed <= known.lease {
         return Ok(Some("the kubelet has not renewed its lease yet".into()));
     }
-    Ok((!node.is_ready()).then(|| "the node is not Ready".into()))
+    Ok((!node.is_ready()).then(|| "the node is NotReady".into()))
 }
 
 /// The state of a unit, as systemd reports it.
@@ -318,10 +318,12 @@ async fn installed(host: &Host) -> Result<Version> {
     }
     match if_available(version_of(host, PACKAGED).await)? {
         Some(packaged) if packaged != version => Err(Failure::last(format!(
-            "the unit {KUBELET} of {} runs {path} ({version}), not {PACKAGED} ({packaged})",
+            "the {KUBELET} unit on {} runs {path} ({version}), not {PACKAGED} ({packaged})",
             host.name
         ))
-        .with_hint(format!("see `systemctl cat {KUBELET}` there, and let it run the file of the package"))),
+        .with_hint(format!(
+            "check `systemctl cat {KUBELET}` on the node, and point it to the packaged binary"
+        ))),
         Some(_) | None => Ok(version),
     }
 }

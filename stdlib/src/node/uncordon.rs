@@ -19,7 +19,7 @@ impl Action for Uncordon {
         let before = if is_of_earlier_run { Value::Bool(true) } else { Value::None };
         Ok(match cordon::cordon_owner(&node) {
             CordonOwner::None if claimed => {
-                needs_with("uncordoned by hand, still marked by kup", "schedulable", before)
+                needs_with("uncordoned manually, still annotated by kup", "schedulable", before)
             }
             CordonOwner::None => done("schedulable"),
             CordonOwner::Kup => needs_with("cordoned", "schedulable", before),
@@ -45,7 +45,7 @@ impl Action for Uncordon {
 
 /// Returns the result for a node that kup leaves cordoned. Pods that find no other node do not start again.
 fn left_cordoned(node: &str) -> Note {
-    let warning = format!("{node} takes no new pods until you uncordon it: kubectl uncordon {node}");
+    let warning = format!("{node} stays unschedulable until you run `kubectl uncordon {node}`");
     Note::from(LEFT).with_warnings([warning])
 }
 

@@ -41,7 +41,7 @@ impl Action for WaitGpus {
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let wanted = wanted(cx)?;
         let gpus = count(wanted, "GPU");
-        Ok(steady(passes, missing(cx, wanted).await?, &format!("{gpus} are there"), &gpus, POLL_INTERVAL))
+        Ok(steady(passes, missing(cx, wanted).await?, &format!("{gpus} available"), &gpus, POLL_INTERVAL))
     }
 }
 
@@ -69,7 +69,7 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     if offered >= wanted {
         return Ok(sick);
     }
-    let missing = Reason::from(format!("{name} offers {offered} of {}", count(wanted, "GPU")));
+    let missing = Reason::from(format!("{name} advertises {offered} of {}", count(wanted, "GPU")));
     Ok(Some(missing.because(sick.unwrap_or_default())))
 }
 
@@ -79,10 +79,10 @@ pub(crate) fn driver(node: &Node) -> Result<Option<String>> {
     match api::label(&node.metadata, UPGRADE) {
         None | Some("" | "upgrade-done") => Ok(None),
         Some("upgrade-failed") => {
-            Err(Failure::last(format!("the GPU operator could not upgrade the driver of {name}"))
-                .with_hint("look at its pods on that node: kubectl -n gpu-operator get pods -o wide"))
+            Err(Failure::last(format!("the GPU operator could not upgrade the driver on {name}"))
+                .with_hint("check its pods on that node: `kubectl -n gpu-operator get pods -o wide`"))
         }
-        Some(state) => Ok(Some(format!("the GPU operator is at `{state}` with the driver of {name}"))),
+        Some(state) => Ok(Some(format!("the GPU driver upgrade on {name} is in state `{state}`"))),
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
     async fn reports_the_driver_upgrade_and_unready_pods() {
         assert!(reason(&node("4", Some("pod-restart-required"))).await.contains("`pod-restart-required`"));
         assert!(
-            reason(&node("4", Some("upgrade-failed"))).await.contains("could not upgrade the driver of n1")
+            reason(&node("4", Some("upgrade-failed"))).await.contains("could not upgrade the driver on n1")
         );
         let fixture = node("4", None);
         fixture.cluster.pod("gpu-operator", "nvidia-driver-x", "n1", |pod| {

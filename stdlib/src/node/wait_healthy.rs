@@ -116,7 +116,9 @@ impl Action for WaitHealthy {
         let began = cx.ports.clock.now();
         let (passes, reason) = match check_once(cx, scope, is_last, &mut history).await {
             Ok(None) if is_last => return conclude(cx, scope, format!("{name} healthy")).await,
-            Ok(None) => (history.passes + 1, format!("{name} looks healthy; is it stable?").into()),
+            Ok(None) => {
+                (history.passes + 1, format!("{name} looks healthy; confirming that it is stable").into())
+            }
             Ok(Some(problem)) => (0, problem),
             // Right after its start, an apiserver may reject requests that it accepts a second later.
             Err(failure) => (0, servers::explain_outage(cx, failure.reason(), &mut history.outage).await),
@@ -238,7 +240,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     let service = Service::of(&host, unit).await?;
     history.is_down = service.problem.is_some();
     let outdated =
-        || format!("the kubelet of {} has started, and has not reported its state", host.name).into();
+        || format!("the kubelet on {} has started, but has not posted its status yet", host.name).into();
     let outdated = service.is_newer_than(&node).then(outdated);
     Ok(service.problem.or(outdated))
 }
@@ -345,7 +347,10 @@ mod tests {
             let cluster = cluster();
             let (cx, mut handle) = waiting(&cluster, scope).await;
             for _ in 1..looks {
-                assert_eq!(poll(&cx, &mut handle).await, format!("{name} looks healthy; is it stable?"));
+                assert_eq!(
+                    poll(&cx, &mut handle).await,
+                    format!("{name} looks healthy; confirming that it is stable")
+                );
             }
             assert_eq!(poll(&cx, &mut handle).await, format!("done: {name} healthy"));
         }
@@ -403,7 +408,7 @@ mod tests {
             });
         };
         cx.ports = ports("ActiveState=activating\nSubState=auto-restart");
-        let stable = "node cp1 looks healthy; is it stable?";
+        let stable = "node cp1 looks healthy; confirming that it is stable";
         assert_eq!(poll(&cx, &mut handle).await, stable);
         let loops = "the service kubelet of cp1 does not stay up: auto-restart, last exit code 1";
         for status in ["True", "True", "Unknown"] {
@@ -466,7 +471,7 @@ mod tests {
         assert_eq!(text, "kube-scheduler-cp1 is missing");
         // The pods of other nodes do not matter.
         let text = finding("node", |c| change(c, &format!("{POD}/etcd-cp2"), unready)).await;
-        assert_eq!(text, "node cp1 looks healthy; is it stable?");
+        assert_eq!(text, "node cp1 looks healthy; confirming that it is stable");
     }
 
     #[tokio::test]
@@ -481,7 +486,7 @@ mod tests {
             let path = format!("{POD}/{pod}");
             move |c: &Cluster| change(c, &path, starting)
         };
-        let well = "control plane looks healthy; is it stable?";
+        let well = "control plane looks healthy; confirming that it is stable";
         assert_eq!(finding("control_plane", of("kube-scheduler-cp1")).await, well);
         assert_eq!(finding("control_plane", of("kube-controller-manager-cp2")).await, well);
         for component in ["etcd", "kube-apiserver"] {
@@ -508,7 +513,7 @@ mod tests {
 
     #[tokio::test]
     async fn asks_etcd_and_the_apiserver_before_their_kubelet_reports_them() {
-        let well = "control plane looks healthy; is it stable?";
+        let well = "control plane looks healthy; confirming that it is stable";
         let look = async |pod: &str, state: Json, fixture: Fixture| {
             let cluster = cluster();
             let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
@@ -574,7 +579,7 @@ mod tests {
     #[tokio::test]
     async fn a_component_without_leader_election_needs_no_lease() {
         let late = "2026-11-21T11:59:30.000000Z";
-        let well = "control plane looks healthy; is it stable?";
+        let well = "control plane looks healthy; confirming that it is stable";
         let flag = |flag: &'static str| {
             move |c: &Cluster| {
                 c.lease("kube-system", "kube-scheduler", late);
@@ -649,7 +654,7 @@ mod tests {
         // A drain has replaced the pod.
         cluster.remove(&format!("{POD}/metrics-1"));
         crash(&cluster, "metrics-2", 1);
-        assert_eq!(poll(&cx, &mut handle).await, "cluster looks healthy; is it stable?");
+        assert_eq!(poll(&cx, &mut handle).await, "cluster looks healthy; confirming that it is stable");
     }
 
     /// Returns a cluster whose leases are valid for a day, and a step that waits for it.

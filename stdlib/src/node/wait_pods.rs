@@ -62,7 +62,7 @@ impl Action for WaitPods {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let owners = owners(cx)?;
         if owners.is_empty() {
-            return Ok(done("there was no pod that would be recreated"));
+            return Ok(done("no pods to wait for"));
         }
         Ok(needs("", ready(owners.len())))
     }
@@ -127,8 +127,8 @@ fn owners(cx: &Context) -> Result<BTreeSet<Owner>> {
         let mut parts = text.splitn(3, '/').map(str::to_string);
         match (parts.next(), parts.next(), parts.next()) {
             (Some(namespace), Some(kind), Some(name)) => Ok((namespace, kind, name)),
-            _ => Err(Failure::last(format!("`{text}` is not written NAMESPACE/KIND/NAME"))
-                .with_hint("`note pods` gives them as `owners`")),
+            _ => Err(Failure::last(format!("`{text}` is not in the form NAMESPACE/KIND/NAME"))
+                .with_hint("use the `owners` result of `note pods`")),
         }
     };
     args::words(cx, "owners")?.iter().map(read).collect()

@@ -28,7 +28,7 @@ pub(crate) fn never(spec: &PodDisruptionBudgetSpec, expected: i32) -> Option<Str
     }
     let least = spec.min_available.as_ref()?;
     let is_all = api::pod_count(least, expected).is_some_and(|count| count >= expected);
-    is_all.then(|| format!("wants {} of {expected} pods", text(least)))
+    is_all.then(|| format!("requires {} of {expected} pods", text(least)))
 }
 
 /// Returns why the disruption controller cannot count the pods of a budget, or `None` if it can. Without a count, the API evicts none of
@@ -65,10 +65,10 @@ fn text(value: &IntOrString) -> String {
 /// Says why a budget allows no eviction. The text follows its name.
 pub(crate) fn why_exhausted(needs: i32, has: i32) -> String {
     match has.cmp(&needs) {
-        std::cmp::Ordering::Less => format!("needs {needs} healthy, has {has}"),
-        std::cmp::Ordering::Equal => format!("has no pod to spare: {has} healthy, and {needs} must stay"),
+        std::cmp::Ordering::Less => format!("needs {needs} healthy pods, has {has}"),
+        std::cmp::Ordering::Equal => format!("allows no disruptions: {has} healthy, {needs} required"),
         // The API server has just allowed an eviction, and the controller has not counted the pods again.
-        std::cmp::Ordering::Greater => "allows no further eviction yet".to_string(),
+        std::cmp::Ordering::Greater => "allows no more disruptions yet".to_string(),
     }
 }
 
@@ -133,7 +133,7 @@ pub fn for_the_run(advice: &Advice) -> Advice {
     if commands.is_empty() {
         return advice.clone();
     }
-    advice.reworded(format!("`{}`, and undo this after the run", commands.join(" && ")))
+    advice.reworded(format!("`{}`, and revert this after the run", commands.join(" && ")))
 }
 
 /// Returns the advice for a budget that releases none of its `expected` pods: it must spare one.

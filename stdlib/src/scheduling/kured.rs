@@ -18,9 +18,9 @@ pub(crate) fn reboots(set: &DaemonSet) -> Option<Finding> {
     let namespace = api::namespace(&set.metadata);
     let name = api::name(&set.metadata);
     let annotate = format!("kubectl -n {namespace} annotate daemonset {name} {LOCK}");
-    let text = "kured may reboot a node while another one is upgraded";
+    let text = "kured may reboot a node while another one is being upgraded";
     let hint = format!(
-        "hold it back during the upgrade: `{annotate}='{{\"nodeID\":\"manual\"}}'`, and afterwards `{annotate}-`"
+        "take its lock during the upgrade: `{annotate}='{{\"nodeID\":\"manual\"}}'`, and release it afterward: `{annotate}-`"
     );
     Some(ADDON.at("kured", text).with_hint(hint))
 }

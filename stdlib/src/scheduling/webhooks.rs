@@ -145,7 +145,7 @@ fn keys(selector: &LabelSelector) -> impl Iterator<Item = &String> {
 const NAME: &str = "kubernetes.io/metadata.name";
 
 /// The hint for a webhook that does not answer.
-pub(crate) const REPAIR: &str = "bring its pods back";
+pub(crate) const REPAIR: &str = "restore its pods";
 
 /// The API group of leases.
 const LEASES: &str = "coordination.k8s.io";
@@ -189,11 +189,11 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bo
 
         let has_system_pod = selects_system_pod(kube, webhook).await;
         if has_system_pod && webhook.covers(api::SYSTEM, None) {
-            let effect = format!("they cannot start while {at} moves to another node");
+            let effect = format!("they cannot start while {at} is being rescheduled");
             let text = format!("webhook {name} also covers pods of kube-system: {effect}");
             findings.warn(WEBHOOK.at(name, text).with_hint(webhook.or_fail_open(EXCLUDE)));
         } else if let Some(resource) = webhook.recovery_request(has_system_pod) {
-            let effect = format!("the cluster cannot change them while {at} moves to another node");
+            let effect = format!("they cannot be updated while {at} is being rescheduled");
             let text = format!("webhook {name} is required for {resource}: {effect}");
             let hint = webhook.or_fail_open("exclude them from it");
             findings.warn(WEBHOOK.at(name, text).with_hint(hint));
@@ -201,8 +201,8 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bo
     }
     for Webhook { name, timeout, .. } in webhooks.iter().filter(|webhook| webhook.delays_leases()) {
         let effect = "the controller manager and the scheduler lose their leases while it hangs";
-        let text = format!("webhook {name} can delay the leases of kube-system by {timeout}s: {effect}");
-        let hint = format!("exclude leases from it, or give it `timeoutSeconds` below {LEASE_TIMEOUT}");
+        let text = format!("webhook {name} can delay lease renewals in kube-system by {timeout}s: {effect}");
+        let hint = format!("exclude leases from it, or set its `timeoutSeconds` below {LEASE_TIMEOUT}");
         findings.warn(WEBHOOK.at(name, text).with_hint(hint));
     }
     Ok((findings, webhooks.len(), has_dead))
@@ -332,7 +332,9 @@ async fn name_namespaces(kube: &kube::Client, webhooks: &mut [Webhook]) -> Resul
     }
     let namespaces = api::parts::<Namespace, Labelled>("list the namespaces", kube).await;
     let Some(namespaces) = if_available(namespaces)? else {
-        warn_in_step("kup may not list namespaces, so it can miss webhooks that select them by label".into());
+        warn_in_step(
+            "kup is not allowed to list namespaces, so it may miss webhooks that select them by label".into(),
+        );
         return Ok(());
     };
     if namespaces.is_empty() {

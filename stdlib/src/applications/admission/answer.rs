@@ -46,7 +46,7 @@ pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
     }
     // Webhooks have already mutated a running pod, and its operator may have exemptions.
     if is_copy {
-        return Some(Admission::Untested(format!("the copy of a running pod is refused: {shown}")));
+        return Some(Admission::Untested(format!("a copy of a running pod was rejected: {shown}")));
     }
     Some(Admission::Refused(shown))
 }

@@ -19,7 +19,7 @@ use crate::verb::*;
 /// How many workloads are tested at the same time.
 const AT_ONCE: usize = 8;
 
-const NO_PERMISSION: &str = "kup may not create pods; see `kup doc access`";
+const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc access`";
 
 const AS_OWN_USER: &str =
     "tested as kup's user; if the policy exempts controllers, let kup impersonate them: `kup doc access`";
@@ -43,20 +43,21 @@ pub(crate) fn finding(workload: &str, words: &str) -> Finding {
 
 /// The same for the first of several `workloads`.
 pub(super) fn finding_for(first: &str, workloads: usize, words: &str) -> Finding {
-    let text = format!("the API server refuses new pods of {}{}: {words}", title(first), and_more(workloads));
+    let text =
+        format!("the API server rejects new pods for {}{}: {words}", title(first), and_more(workloads));
     match failed_webhook(words) {
         Some(name) => WEBHOOK.at(name, text).with_hint(format!(
-            "check the pods and the certificate of the webhook {name}; until it works, evicted pods are not replaced"
+            "check the pods and certificate of webhook {name}; until it works, evicted pods are not replaced"
         )),
         None => ADMISSION
             .at(first, text)
-            .with_hint("fix what the API server reports; until then, evicted pods are not replaced"),
+            .with_hint("fix the reported error; until then, evicted pods are not replaced"),
     }
 }
 
 /// Returns the warning for a workload without a result. Workloads with the same cause share it.
 pub(super) fn untested(why: &str) -> String {
-    format!("pod admission is not tested: {why}")
+    format!("pod admission was not tested: {why}")
 }
 
 /// Tests workloads. One that creates no more pods has no result.
@@ -119,7 +120,7 @@ async fn judge(
     new: &Replacement,
     user: Option<&str>,
 ) -> Result<Admission> {
-    const WHAT: &str = "create a pod in a dry run";
+    const WHAT: &str = "create a pod (dry run)";
     let error =
         match api::raw(dry_run(kube, sample, &new.pod, user)).await.ok_or_else(|| api::silent(WHAT))? {
             Ok(_) => return Ok(Admission::Admitted),

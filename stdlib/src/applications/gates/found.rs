@@ -26,18 +26,18 @@ impl Operators {
         let own = own_rows(own).map_err(Failure::last)?;
         let mut found = Found::default();
         if has_file && own.is_empty() {
-            found.warnings.push(Finding::plain("the file in `gates` has no `[[gate]]`"));
+            found.warnings.push(Finding::plain("the `gates` file contains no `[[gate]]`"));
         }
 
         // Only the gates of the user get warnings.
         let mut warn = |gate: &Gate, what: String| {
             if own.iter().any(|own| own.name == gate.name) {
-                let text = format!("the gate `{}` {what}", gate.name);
-                found.warnings.push(Finding::plain(text).with_hint("correct the file in `gates`"));
+                let text = format!("gate `{}` {what}", gate.name);
+                found.warnings.push(Finding::plain(text).with_hint("fix the `gates` file"));
             }
         };
         for gate in own.iter().filter(|gate| !gate.off && active.iter().all(|row| row.name != gate.name)) {
-            warn(gate, format!("is not active, because the cluster has no resource `{}`", gate.crd));
+            warn(gate, format!("is inactive because the cluster has no resource `{}`", gate.crd));
         }
 
         // Each gate with rules and objects gets a line that says on which nodes they depend.
@@ -52,7 +52,7 @@ impl Operators {
             let objects: Vec<&Json> = all.iter().filter(|object| gate.is_for(object)).collect();
             if objects.is_empty() {
                 let name = gate.object.as_ref().map_or(String::new(), |name| format!(" `{name}`"));
-                warn(gate, format!("finds no object{name} of `{}`", gate.crd));
+                warn(gate, format!("matches no object{name} of type `{}`", gate.crd));
                 continue;
             }
 
@@ -60,7 +60,7 @@ impl Operators {
             let place = if !gate.is_about_nodes() {
                 "for each node".to_string()
             } else if nodes.is_empty() {
-                warn(gate, format!("{}, so it holds no drain back", no_node(gate, objects[0])));
+                warn(gate, format!("{}, so it never delays a drain", no_node(gate, objects[0])));
                 "on no node".to_string()
             } else {
                 format!("on {}", first_of(&nodes, MOST_NAMED))
@@ -115,9 +115,9 @@ impl Operators {
 /// Says why an object depends on no node.
 fn no_node(gate: &Gate, object: &Json) -> String {
     if let Some(selector) = gate.selector(object) {
-        format!("finds no pod with the label `{selector}`")
+        format!("matches no pod with the label `{selector}`")
     } else if let Some(parts) = &gate.parts {
-        format!("finds no object of `{}` with `{}` and `{}`", parts.crd, parts.owner, parts.node)
+        format!("matches no `{}` object with `{}` and `{}`", parts.crd, parts.owner, parts.node)
     } else {
         format!("finds no node in `{}`", gate.node.as_deref().unwrap_or_default())
     }

@@ -22,7 +22,7 @@ pub(super) fn values<'de, D: Deserializer<'de>>(source: D) -> Result<Vec<String>
             toml::Value::String(text) => text.trim().to_string(),
             toml::Value::Integer(number) => number.to_string(),
             toml::Value::Boolean(is) => is.to_string(),
-            _ => return Err(D::Error::custom("expected a list of texts, such as `[\"Ready\"]`")),
+            _ => return Err(D::Error::custom("expected a list of strings, such as `[\"Ready\"]`")),
         });
     }
     Ok(values)
@@ -61,9 +61,9 @@ pub(super) fn field_mistake(field: &str) -> Option<String> {
     let right = if field.contains("conditions") {
         "for a condition, write `condition = \"Ready\"`"
     } else {
-        "write names with dots between them, such as `status.phase`"
+        "use a dot-separated path, such as `status.phase`"
     };
-    Some(format!("has the field `{field}`, which kup cannot read; {right}"))
+    Some(format!("has an invalid field `{field}`; {right}"))
 }
 
 /// Returns why no pod can have a label.
@@ -71,7 +71,9 @@ pub(super) fn label_mistake(label: &str) -> Option<String> {
     let plain = label.replace("{name}", "").replace("{namespace}", "");
     let is_valid = plain.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=,".contains(c));
     (!is_valid).then(|| {
-        format!("has `{label}` in `pods`; write labels whose values can have `{{name}}` and `{{namespace}}`")
+        format!(
+            "has `{label}` in `pods`; use labels, whose values may contain `{{name}}` and `{{namespace}}`"
+        )
     })
 }
 

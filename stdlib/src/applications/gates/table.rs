@@ -103,7 +103,7 @@ pub(super) fn own_rows(own: &str) -> Result<Vec<Gate>, String> {
     let mut rows = table.gate;
     for gate in &mut rows {
         gate.respell();
-        gate.check().map_err(|mistake| format!("the gate `{}` {mistake}", gate.name))?;
+        gate.check().map_err(|mistake| format!("gate `{}` {mistake}", gate.name))?;
     }
     Ok(rows)
 }
@@ -113,7 +113,7 @@ pub(super) fn own_rows(own: &str) -> Result<Vec<Gate>, String> {
 pub fn check(own: &str) -> Result<(), String> {
     for gate in own_rows(own)? {
         if let Some(mistake) = gate.wrong_part() {
-            return Err(format!("the gate `{}` {mistake}", gate.name));
+            return Err(format!("gate `{}` {mistake}", gate.name));
         }
     }
     Ok(())
@@ -154,8 +154,9 @@ impl Gate {
                 );
             }
             if rule.condition.is_some() && rule.field.is_some() && rule.same_as.is_none() {
-                mistakes
-                    .push(Some("has a rule with `field` and `condition`; write a rule for each".to_string()));
+                mistakes.push(Some(
+                    "has a rule with `field` and `condition`; use a separate rule for each".to_string(),
+                ));
             }
         }
 
@@ -180,7 +181,7 @@ impl Gate {
             (self.name.is_empty(), "needs a `name`"),
             (
                 self.off && TABLE.gate.iter().all(|gate| gate.name != self.name),
-                "is `off`, but kup has no gate with this name; `kup tables --write DIR` writes its gates",
+                "is `off`, but kup has no gate with this name; `kup tables --write DIR` exports the built-in gates",
             ),
             (!self.off && !self.crd.contains('.'), "needs a `crd` such as `clusters.postgresql.cnpg.io`"),
             (!self.off && self.healthy.is_empty() && self.advice.is_empty(), "needs a rule in `healthy`"),
@@ -188,7 +189,7 @@ impl Gate {
                 self.pods
                     .as_ref()
                     .is_some_and(|labels| labels.split(',').any(|label| label.matches('=').count() != 1)),
-                "needs labels with their values in `pods`, such as `app={name}` or `app={name},role=db`",
+                "needs key=value labels in `pods`, such as `app={name}` or `app={name},role=db`",
             ),
             (needs_pods && self.pods.is_none(), "needs `pods`, because a rule has `pod_annotation`"),
             (

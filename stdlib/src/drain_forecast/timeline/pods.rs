@@ -289,5 +289,5 @@ impl Timeline {
 }
 
 pub(super) fn no_answer(webhook: &str) -> String {
-    format!("the webhook {webhook} does not answer, and no pod can be created without it")
+    format!("webhook {webhook} is down, and pods cannot be created without it")
 }

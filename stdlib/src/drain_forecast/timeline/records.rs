@@ -72,7 +72,7 @@ impl Record {
         let mut texts: Vec<String> =
             self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
         if let Some(app) = self.paused_by {
-            texts.push(format!("the run pauses, because pods of {} find no node", cluster.apps[app].name));
+            texts.push(format!("the run pauses because pods of {} stay Pending", cluster.apps[app].name));
         } else if self.forecast.waits_ms >= LONG_WAIT
             && let Some(app) = self.awaited
         {
@@ -81,9 +81,9 @@ impl Record {
 
         // Name each different reason for which new pods cannot start.
         let waiting = if self.comes_back {
-            "some pods wait until the node is back"
+            "some pods stay Pending until the node is back"
         } else {
-            "some pods find no other node"
+            "some pods cannot be rescheduled"
         };
         let whys: BTreeSet<&str> = self.short.values().map(|shortage| shortage.why.as_str()).collect();
         for why in whys.into_iter().filter(|why| !why.is_empty()) {
@@ -91,10 +91,10 @@ impl Record {
         }
 
         if self.grace >= LONG_GRACE {
-            texts.push(format!("pods may take {} to end", duration(self.grace * 1000)));
+            texts.push(format!("pods may take {} to terminate", duration(self.grace * 1000)));
         }
         if self.forecast.ms > self.timeout {
-            texts.push(format!("it can take longer than its timeout of {}m", self.timeout / 60_000));
+            texts.push(format!("it may exceed its {}m timeout", self.timeout / 60_000));
         }
         texts
     }

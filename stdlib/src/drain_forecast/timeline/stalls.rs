@@ -194,7 +194,7 @@ impl Timeline {
         } else {
             let names: Vec<String> =
                 budgets.iter().map(|budget| cluster.budgets[*budget].to_string()).collect();
-            format!("more than one disruption budget selects them: {}", names.join(", "))
+            format!("more than one PDB selects them: {}", names.join(", "))
         };
 
         // `surge` can help if the pods would use it, and the drain does not have it yet.

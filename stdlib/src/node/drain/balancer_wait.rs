@@ -89,5 +89,5 @@ pub(super) async fn delay_pods(
 /// Returns why a drain cannot end while the wait lasts.
 pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> Problem {
     let lasts = work.leaves_balancers.is_some_and(|until| now < until);
-    lasts.then(|| format!("the load balancers need time to stop sending traffic to {node}").into())
+    lasts.then(|| format!("waiting for load balancers to stop sending traffic to {node}").into())
 }

@@ -35,7 +35,7 @@ pub(super) async fn causes(
     let selector = Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok()?;
     let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
     let params = ListParams::default().labels_from(&selector);
-    let pods = api::list("list the pods of a disruption budget", &pods, params).await.or_log()?;
+    let pods = api::list("list the pods of a PDB", &pods, params).await.or_log()?;
     let nodes = cordoned_for(kube, drained, &pods).await.or_log()?;
     // If only a person can help, the drain names its own node. A run that stops does not wait for it.
     let only_own = || vec![drained.to_string()];
@@ -74,7 +74,7 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
             return Some(causes.into_iter().flatten().collect());
         }
         let reason = Reason::from(format!(
-            "pod {} is on {node}, which is not ready; repair {node}, or, only if its machine is off: \
+            "pod {} is on {node}, which is NotReady; fix {node} or, only if it is powered off, run \
              `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`",
             api::full_name(&pod.metadata)
         ));
@@ -144,7 +144,7 @@ fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Problem
 
     let name = api::full_name(&pod.metadata);
     Some(
-        format!("an eviction of pod {name} did not finish, and the budget counts it as missing for up to 2m")
+        format!("an eviction of pod {name} did not finish, and the PDB counts it as disrupted for up to 2m")
             .into(),
     )
 }

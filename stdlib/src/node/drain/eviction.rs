@@ -91,7 +91,7 @@ fn judge(target: &Target, status: &Status) -> EvictionResult {
         // Disruption budgets and the API's rate limit both return 429, but only a budget is named as the cause.
         429 => match cause("DisruptionBudget") {
             Some(cause) => budget(target, &cause.message, wait),
-            None if is_throttled(&status.message) => later("the API is busy"),
+            None if is_throttled(&status.message) => later("the API server is throttling requests"),
             None => later(&status.message),
         },
         403 if cause("NamespaceTerminating").is_some() => {
@@ -99,10 +99,11 @@ fn judge(target: &Target, status: &Status) -> EvictionResult {
         }
         // Waiting does not help here: the API never evicts a pod that two budgets select.
         500 if status.message.contains("more than one PodDisruptionBudget") => {
-            let text =
-                format!("pod {target} is held by more than one disruption budget; no eviction can pass");
-            let hint =
-                format!("`kubectl get pdb -n {}` shows them: let one select the pod", target.namespace);
+            let text = format!("pod {target} matches more than one PDB, so it cannot be evicted");
+            let hint = format!(
+                "check `kubectl get pdb -n {}`, and make sure that only one PDB selects the pod",
+                target.namespace
+            );
             EvictionResult::Refused(Failure::last(text).with_hint(hint))
         }
         code => {
@@ -205,7 +206,10 @@ mod tests {
         });
         assert_eq!(answer(status), EvictionResult::Later(why.to_string(), Duration::from_secs(10)));
         let throttled = json!({ "code": 429, "message": "Too many requests" });
-        assert_eq!(answer(throttled), EvictionResult::Later("the API is busy".into(), RETRY_AFTER));
+        assert_eq!(
+            answer(throttled),
+            EvictionResult::Later("the API server is throttling requests".into(), RETRY_AFTER)
+        );
         let webhook = "admission webhook \"virt-launcher-eviction-interceptor.kubevirt.io\" denied the request: \
                        Eviction triggered evacuation of VMI \"shop/db\"";
         let moved = json!({ "code": 429, "message": webhook });

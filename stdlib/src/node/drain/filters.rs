@@ -32,7 +32,7 @@ pub(crate) struct SortedPods {
     daemon_sets: BTreeSet<String>,
 }
 
-const LOCAL_STORAGE: &str = "these pods have data in an emptyDir";
+const LOCAL_STORAGE: &str = "these pods have emptyDir data";
 const UNMANAGED: &str = "these pods have no controller";
 
 /// Returns the advice that allows the eviction of pods with an emptyDir.

@@ -55,5 +55,5 @@ fn judge(node: &LiveNode, pods: &[DrainedPod], now: Duration) -> Option<String> 
         _ => pods.iter().any(is_stuck),
     };
     let why = health::node::unfit(node).filter(|_| is_away)?;
-    Some(format!("{why}{}, so it cannot stop its pods", health::since(ready.last_transition_time.as_ref())))
+    Some(format!("{why}{}, so its pods cannot terminate", health::since(ready.last_transition_time.as_ref())))
 }

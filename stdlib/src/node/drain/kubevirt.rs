@@ -10,7 +10,7 @@ use crate::verb::*;
 
 /// What helps if KubeVirt denies the eviction of a machine.
 pub(crate) const FIX: &str =
-    "stop this machine before the drain and start it afterwards, or remove what keeps it from migrating";
+    "stop the VM before the drain and start it afterward, or make it live-migratable";
 
 /// The right without which kup treats the pod of a machine like any other pod.
 pub(crate) const RIGHT: &str = "list virtualmachineinstances.kubevirt.io";

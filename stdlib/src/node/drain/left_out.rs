@@ -38,7 +38,7 @@ impl Quarantine for CordonBrokenNode {
                 node.broken.clone().unwrap_or_else(|| "it failed its node test".to_string())
             }
             None => match stuck_because_of(session, name, &pods).await {
-                Some(pod) => format!("pod {} does not run there", api::full_name(&pod.metadata)),
+                Some(pod) => format!("pod {} is not running on it", api::full_name(&pod.metadata)),
                 None => return Ok(None),
             },
         };

@@ -101,12 +101,12 @@ impl Loss {
             let mut paths: Vec<String> = self.paths.keys().cloned().collect();
             paths.sort_by_key(|path| !self.paths[path]);
             let volume = if self.has_persistent_volume { "also has a" } else { "no" };
-            return format!("{}; {volume} persistent volume", paths.join(", "));
+            return format!("{}; {volume} PVC", paths.join(", "));
         }
 
         if self.kind == LossKind::Machine {
             return format!(
-                "a virtual machine on {} that does not migrate, so it is shut down",
+                "a virtual machine on {} that cannot migrate and will be shut down",
                 self.nodes()
             );
         }
@@ -121,8 +121,8 @@ impl Loss {
             None => {}
         }
         if self.decision == Decision::Awaited {
-            let then = if self.is_refused_later { "fails" } else { "ends it" };
-            text += &format!("; the drain waits for up to {}, and then {then}", duration_value(self.wait));
+            let then = if self.is_refused_later { "fails" } else { "evicts it" };
+            text += &format!("; the drain waits up to {}, then {then}", duration_value(self.wait));
         }
         text
     }
@@ -235,7 +235,7 @@ impl Losses {
         let pod = format!("pod {}{} must finish first", first.pods.first()?, and_more(pods));
         let then = if first.is_refused_later { "fails" } else { "evicts it" };
         let limit = format!(
-            "the node stays cordoned for up to {}, and then the drain {then}",
+            "the node stays cordoned for up to {}, then the drain {then}",
             duration_value(first.wait)
         );
         Some(Reason::from(pod).because(limit))
@@ -251,18 +251,17 @@ impl Losses {
 
         if !data.is_empty() {
             let names: Vec<&str> = data.iter().map(|loss| loss.application.as_str()).collect();
-            let names =
-                if names.len() > NAMED { count(names.len(), "application") } else { names.join(", ") };
-            texts.push(format!("the emptyDirs of {names}"));
+            let names = if names.len() > NAMED { count(names.len(), "workload") } else { names.join(", ") };
+            texts.push(format!("the emptyDir data of {names}"));
             hints.push(allow_emptydir());
         }
         if !bare.is_empty() {
             let pods: Vec<String> = bare.iter().flat_map(|loss| loss.pods.clone()).collect();
-            texts.push(format!("pods that have no controller: {}", first_of(&pods, NAMED)));
+            texts.push(format!("pods without a controller: {}", first_of(&pods, NAMED)));
             hints.push(allow_unmanaged());
         }
         if refused.iter().any(|loss| loss.ends_by_itself) {
-            hints.push("`--set job_wait=TIME` waits for pods that finish".into());
+            hints.push("`--set job_wait=TIME` waits for these pods to complete".into());
         }
         if texts.is_empty() {
             return None;
@@ -289,7 +288,7 @@ fn table(losses: &[&Loss]) -> String {
     }
     if standing_out > shown {
         lines.push(format!(
-            "and {} more that may lose data; the details of the plan have all",
+            "and {} more that may lose data; the plan's details list them all",
             standing_out - shown
         ));
     }
@@ -298,10 +297,7 @@ fn table(losses: &[&Loss]) -> String {
     let paths: BTreeSet<String> = others.iter().flat_map(|loss| loss.paths.keys().cloned()).collect();
     if !others.is_empty() {
         let paths = first_of(&Vec::from_iter(paths), NAMED);
-        lines.push(format!(
-            "probably only temporary files in {}: {paths}",
-            count(others.len(), "application")
-        ));
+        lines.push(format!("probably only temporary files in {}: {paths}", count(others.len(), "workload")));
     }
     lines.join("\n")
 }

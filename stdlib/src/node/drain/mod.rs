@@ -111,8 +111,9 @@ impl Action for Drain {
             Ok(None) if work.pods.is_empty() => return Ok(Progress::Done(Value::Text(work.summary()))),
             Ok(None) => {
                 let pods = count(work.pods.len(), "pod");
-                let warning =
-                    format!("{name} has no kubelet, so it keeps {pods}, which the next one can restart");
+                let warning = format!(
+                    "the kubelet on {name} is down, so {pods} could not be evicted and may restart with the new kubelet"
+                );
                 return Ok(Progress::Noted(Note::from(work.summary()).with_warnings([warning])));
             }
             Ok(Some(reason)) if work.awaits_jobs.is_some() => (reason, JOB_POLL_INTERVAL),
@@ -304,7 +305,7 @@ async fn finish(
     };
     // The node is read after its pods. If it is still cordoned, no pod can have come since.
     let why = match api::find_live_node(kube, node).await? {
-        Some(object) if !object.is_unschedulable => format!("someone has uncordoned {node}"),
+        Some(object) if !object.is_unschedulable => format!("{node} was uncordoned by another client"),
         Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
         Some(_) | None => {
             let awaited = volumes::wait(cx, kube, node, work, now).await?;
@@ -315,7 +316,7 @@ async fn finish(
         }
     };
     let awaited = begin_drain(cx, kube, node, work).await?;
-    Ok(awaited.or_else(|| Some(format!("{why}, so its drain begins again").into())))
+    Ok(awaited.or_else(|| Some(format!("{why}, so the drain starts over").into())))
 }
 
 /// Adds the answers to evictions to the state. Each answer has the index of its pod.
@@ -402,7 +403,7 @@ async fn delay_own_pod(
     let Some(own) = pods.iter().find(is_own) else { return Ok(()) };
     let mut others = nodes.iter().filter(|other| other.metadata.name.as_deref() != Some(node));
     if !others.any(|other| api::is_node_ready(other) && may_take(other, own)) {
-        victim.why = "no other node can run this pod, in which kup runs".into();
+        victim.why = "kup runs in this pod, and no other node can run it".into();
         victim.retry = now + 10 * POLL_INTERVAL;
     }
     Ok(())
@@ -440,15 +441,16 @@ fn reason(
     if let Some(DrainedPod { target, finalizers, .. }) = stuck.first() {
         let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
         return match finalizers.join(", ").as_str() {
-            "" => pod("did not end within its grace period").because("does its node's runtime still answer?"),
-            finalizers => pod("does not end")
-                .because(format!("it waits for its finalizers {finalizers}"))
+            "" => pod("is still Terminating after its grace period")
+                .because("the container runtime may be unresponsive"),
+            finalizers => pod("is stuck Terminating")
+                .because(format!("it has finalizers: {finalizers}"))
                 .blaming(culprit(target)),
         };
     }
     match there.as_slice() {
-        [one] => format!("pod {} is ending", one.target).into(),
-        many => format!("{} pods are ending", many.len()).into(),
+        [one] => format!("pod {} is Terminating", one.target).into(),
+        many => format!("{} pods are Terminating", many.len()).into(),
     }
 }
 
@@ -488,7 +490,7 @@ fn slow(cx: &Context, grace: Option<u64>, pods: &[DrainedPod]) -> Option<String>
     let needs = duration_value(ends(pod));
     let waits = duration_value(cx.timeout);
     Some(format!(
-        "pod {name} may take {needs} to end, and the drain waits {waits}: a shorter `grace` ends it earlier"
+        "pod {name} may take {needs} to terminate, but the drain times out after {waits}; set a shorter `grace`"
     ))
 }
 

@@ -145,9 +145,7 @@ impl Permissions {
 }
 
 fn wrong_selector(text: &str) -> Failure {
-    Failure::last(format!("`job_selector` is not a selector of labels: `{text}`"))
-        .with_hint(
-            "write conditions such as `KEY=VALUE`, `KEY`, `!KEY` or `KEY in (A,B)`, with commas between them",
-        )
+    Failure::last(format!("`job_selector` is not a valid label selector: `{text}`"))
+        .with_hint("use comma-separated requirements such as `KEY=VALUE`, `KEY`, `!KEY` or `KEY in (A,B)`")
         .for_certain()
 }

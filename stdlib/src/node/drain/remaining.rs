@@ -33,7 +33,7 @@ impl DrainCheck for RemainingPods {
         if left.is_empty() {
             Ok(())
         } else if left.iter().all(|pod| pod.end.is_some()) {
-            Err(Failure::busy(format!("{node} is not drained yet, it has {number} that must end: {names}")))
+            Err(Failure::busy(format!("{node} is not drained yet; {number} still Terminating: {names}")))
         } else {
             let text = format!(
                 "a task claims `ensures drained({node})`, but {node} has {number} that a drain would evict: {names}"

@@ -17,7 +17,7 @@ use crate::scheduling::{is_about, is_selected, is_tolerated};
 use crate::verb::*;
 
 /// Why a pod stays that [`postpone`] has returned.
-const POSTPONED: &str = "the pods of a disruption budget leave first";
+const POSTPONED: &str = "pods that are covered by a PDB are evicted first";
 
 /// The answer for one pod.
 pub(super) enum Turn {
@@ -108,16 +108,15 @@ fn are_left_out(cx: &Context, nodes: &[String]) -> bool {
 /// workload is healthy as soon as its node is in service, so the next attempt would count all of its pods again.
 fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failure {
     let message = format!(
-        "no node fits the pods of {} without {node}, because the run has cordoned and left out {}",
+        "the pods of {} fit on no node except {node}, because the run has cordoned and excluded {}",
         title(workload),
         first_of(left_out, MOST_NAMED)
     );
     let first = &left_out[0];
-    let before = format!(
-        "add a node, or repair {first} and run `kubectl uncordon {first}`; then resume the run. With "
-    );
+    let before =
+        format!("add a node, or fix {first} and run `kubectl uncordon {first}`; then resume the run. With ");
     let after =
-        format!(", the run waits for no application any more, and this one is down until {node} is back");
+        format!(", the run no longer waits for any workload, and this one is down until {node} is back");
     let hint = Advice::new(&before, Remedy::set("health", "warn"), &after);
     let failure = Failure::last(message).with_hint(hint).blaming(Culprit::cluster().blocking(node));
     Failure { pauses: true, ..failure }
@@ -185,7 +184,7 @@ pub(super) async fn turn(
             }
         }
         Round::Surge => {
-            let starts = || Turn::Later("its Deployment starts a new pod first".into(), Vec::new());
+            let starts = || Turn::Later("its Deployment is starting a surge pod".into(), Vec::new());
             let pods = pods_on(kube, node, Source::Etcd).await?;
             let Some(pod) = victim.find(&pods).filter(|pod| pod.owner.is_some()) else { return Ok(starts()) };
             if pod.replaced.is_some() || surge::begin(kube, pod).await? {

@@ -23,14 +23,14 @@ pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool>
     let Some(set) = &pod.owner else { return Ok(false) };
     let namespace = &pod.target.namespace;
     for claim in pod.volumes.iter().filter_map(|volume| volume.persistent_volume_claim.as_ref()) {
-        let what = format!("read claim {namespace}/{}", claim.claim_name);
+        let what = format!("read PVC {namespace}/{}", claim.claim_name);
         let claim = api::find_in::<PersistentVolumeClaim>(&what, kube, namespace, &claim.claim_name).await?;
         let modes = claim.and_then(|claim| claim.spec?.access_modes).unwrap_or_default();
         if !modes.iter().any(|mode| mode.ends_with("Many")) {
             return Ok(false);
         }
     }
-    let hint = "give kup the right `patch pods`, or let the pod stop: remove the annotation kup.dev/surge, or the setting `surge`";
+    let hint = "allow kup to patch pods, or accept the downtime and remove the kup.dev/surge annotation or the `surge` setting";
     let patched = patch(kube, pod, Json::Null, json!(set.name)).await;
     patched
         .map(|()| true)
@@ -76,7 +76,7 @@ pub(crate) async fn restore(kube: &kube::Client, node: &str) -> Result<()> {
     let Some(pod) = orphan else { return Ok(()) };
     let hint =
         format!("delete it if nothing needs it: `kubectl -n {} delete pod {}`", pod.namespace, pod.name);
-    Err(Failure::last(format!("the ReplicaSet of pod {pod} does not exist any more")).with_hint(hint))
+    Err(Failure::last(format!("the ReplicaSet of pod {pod} no longer exists")).with_hint(hint))
 }
 
 async fn patch(kube: &kube::Client, pod: &DrainedPod, revision: Json, set: Json) -> Result<()> {

@@ -53,7 +53,7 @@ pub(super) async fn of_evicted_pods(kube: &kube::Client, sorted: &SortedPods) ->
     let leave: BTreeSet<_> =
         sorted.evict.iter().flat_map(claims).filter(|claim| !stay.contains(claim)).collect();
     let reads = leave.into_iter().map(|(namespace, name)| async move {
-        let what = format!("read claim {namespace}/{name}");
+        let what = format!("read PVC {namespace}/{name}");
         api::find_in::<PersistentVolumeClaim>(&what, kube, &namespace, &name).await
     });
     let mut answers = futures::stream::iter(reads).buffered(CLAIMS_AT_ONCE);

@@ -106,7 +106,7 @@ impl DrainState {
 
     /// Reads the state from a handle.
     pub(crate) fn from_value(value: &Value) -> Result<DrainState> {
-        read(value).ok_or_else(|| Failure::unknown("the journal's record of this drain cannot be read"))
+        read(value).ok_or_else(|| Failure::unknown("cannot read this drain's state from the journal"))
     }
 }
 

@@ -46,7 +46,7 @@ pub(super) async fn choose(
         }
         if takers.is_empty() {
             warnings.push(format!(
-                "{holder} runs on no other control plane node in service, so it keeps its address"
+                "no other available control plane node runs {holder}, so the VIP stays on this node"
             ));
             continue;
         }
@@ -59,8 +59,8 @@ pub(super) async fn choose(
             && let Some(service) = stranded_service(cx, &addresses, &takers).await?
         {
             warnings.push(format!(
-                "{holder} keeps its addresses, because the Service {service} has the policy Local, and no pod on a node that \
-                 could take over"
+                "{holder} keeps its VIPs, because Service {service} has `externalTrafficPolicy: Local` \
+                 and no pod on a node that could take over"
             ));
             continue;
         }
@@ -110,13 +110,15 @@ impl fmt::Display for Shortfall {
         let seconds = TAKEOVER.as_secs();
         match self {
             Shortfall::Lost(address) => {
-                write!(f, "no other node took the address {address} within {seconds}s")
+                write!(f, "no other node took over the VIP {address} within {seconds}s")
             }
-            Shortfall::Kept(address) => write!(f, "the address {address} stayed on the node after the stop"),
+            Shortfall::Kept(address) => write!(f, "the VIP {address} was not released"),
             Shortfall::Running(holder) => {
-                write!(f, "{holder} did not end within {}s", HOLDER_TIMEOUT.as_secs())
+                write!(f, "{holder} did not stop within {}s", HOLDER_TIMEOUT.as_secs())
             }
-            Shortfall::Silent => write!(f, "the API did not answer for {seconds}s after the stop"),
+            Shortfall::Silent => {
+                write!(f, "the API was unreachable for {seconds}s during the failover")
+            }
         }
     }
 }
@@ -158,8 +160,7 @@ pub(super) async fn perform(
     mark.write(host).await?;
 
     let shortfall = shortfall?;
-    let text =
-        format!("the failover of {holders} does not work, so kup has started it again on {}", host.name);
+    let text = format!("{holders} did not fail over, so kup restarted it on {}", host.name);
     if matches!(&shortfall, Shortfall::Lost(address) if !api.is_empty() && !api.contains(address)) {
         return Ok(Some(format!("{text}: {shortfall}")));
     }
@@ -167,8 +168,8 @@ pub(super) async fn perform(
         Mark::delete(host).await?;
     }
     let hint = format!(
-        "repair {holders} on the other control plane nodes, then: kup resume; or leave the address where it is, and accept that \
-         the API is away while this node restarts: `kup resume --set turn_off=handover`"
+        "fix {holders} on the other control plane nodes, then run `kup resume`; or skip the failover and \
+         accept API downtime while this node restarts: `kup resume --set turn_off=handover`"
     );
     let hint = Advice::with_remedies(&hint, vec![Remedy::set("turn_off", "handover")]);
     Err(Failure::last(text).because(shortfall.to_string()).with_hint(hint).blaming(Culprit::cluster()))
@@ -280,9 +281,9 @@ impl<'h> Handover<'h> {
         }
 
         let name = &self.host.name;
-        let text = format!("the failover does not work, and {name} has not got all its addresses back");
+        let text = format!("the failover did not work, and {name} did not get all of its IP addresses back");
         let hint =
-            format!("see `ip address` and the log of keepalived or kube-vip on {name}, then: kup resume");
+            format!("check `ip address` and the keepalived or kube-vip log on {name}, then run `kup resume`");
         Err(Failure::last(text).because(format!("it had {}", self.mark.addresses.join(", "))).with_hint(hint))
     }
 }

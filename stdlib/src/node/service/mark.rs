@@ -31,7 +31,7 @@ impl Mark {
         let Some(text) = host.read(MARK).await? else { return Ok(None) };
         let unreadable = |error| {
             Failure::last(format!("cannot read {MARK} on {}: {error}", host.name))
-                .with_hint("bring the node back into its load balancer yourself, and delete this file")
+                .with_hint("add the node back to its load balancer manually, then delete this file")
         };
         serde_json::from_str(&text).map(Some).map_err(unreadable)
     }

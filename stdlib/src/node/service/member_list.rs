@@ -127,7 +127,7 @@ pub(super) async fn remove(cx: &Context, host: &Host, mark: &mut Mark) -> Result
     let Some(node) = &host.node else { return Ok(None) };
     if containers::container(host, SERVER).await?.is_none_or(|server| server.id == *old) {
         let text =
-            format!("waiting for the API server of {} to restart with its own member of etcd", host.name);
+            format!("waiting for the API server on {} to restart with only its local etcd member", host.name);
         return Ok(Some(text.into()));
     }
     Ok(servers::check_one(cx, node).await)

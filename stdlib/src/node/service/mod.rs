@@ -32,10 +32,10 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
     let Some(mark) = Mark::read(host).await.or_log().flatten() else { return Vec::new() };
     let mut parts: Vec<String> = mark.holders.iter().map(|holder| format!("{holder} is stopped")).collect();
     if mark.balancer {
-        parts.push("out of the load balancer of the API".to_string());
+        parts.push("removed from the API load balancer".to_string());
     }
     if member_list::is_in_place(host, &mark).await.or_log() == Some(true) {
-        parts.push("its API server uses all members of etcd".to_string());
+        parts.push("its API server uses all etcd members".to_string());
     }
     parts
 }
@@ -55,7 +55,7 @@ impl Action for LeaveService {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         if command(cx, "leave").is_some() != command(cx, "join").is_some() {
-            let text = "the load balancer of the API needs two commands, and only one is set";
+            let text = "only one of the two API load balancer commands is set";
             return Err(Failure::last(text).with_hint("set both `api_leave` and `api_join`").for_certain());
         }
         for (name, setting) in [("leave", "api_leave"), ("join", "api_join")] {
@@ -66,7 +66,7 @@ impl Action for LeaveService {
         Ok(match has_other_server(cx, &host) {
             // The leader of etcd can change until the step has its turn, so there is always work.
             true => needs("", ""),
-            false if host.is_control_plane() => done("no other API server can take its clients"),
+            false if host.is_control_plane() => done("no other API server to fail over to"),
             false => done(format!("{} has no API server", host.name)),
         })
     }
@@ -101,18 +101,16 @@ impl Action for LeaveService {
             )),
             Some(leave) => {
                 leave_balancer(cx, &host, leave, &mut mark).await?;
-                results.push("out of the load balancer".to_string());
+                results.push("removed from the load balancer".to_string());
             }
             None => {}
         }
 
         if moves_leader {
             match move_leader::hand_over(cx, &host).await {
-                Ok(next) => results.extend(next.map(|next| format!("{next} leads etcd"))),
+                Ok(next) => results.extend(next.map(|next| format!("{next} is the etcd leader"))),
                 // A member that stops also hands over its leadership, only later.
-                Err(failure) => {
-                    warnings.push(format!("the leader of etcd has not moved: {}", failure.message))
-                }
+                Err(failure) => warnings.push(format!("could not move the etcd leader: {}", failure.message)),
             }
         }
         Ok(Progress::Noted(Note::from(results.join("; ")).with_warnings(warnings)))
@@ -157,11 +155,10 @@ async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark)
         mark.balancer = false;
         mark.write(host).await?;
         let name = &host.name;
-        let text =
-            format!("the failover of the load balancer does not work, so kup has put {name} back into it");
+        let text = format!("the load balancer did not fail over, so kup added {name} back");
         return Err(Failure::last(text)
-            .because(format!("the API did not answer without {name}"))
-            .with_hint("let the load balancer use the other API servers, then: kup resume")
+            .because(format!("the API was unreachable without {name}"))
+            .with_hint("add the other API servers to the load balancer, then run `kup resume`")
             .blaming(Culprit::cluster()));
     }
     Ok(())
@@ -212,7 +209,7 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
     for holder in &mark.holders {
         holder.start(host).await?;
         if !holder.runs(host).await? {
-            return Ok(Some(format!("waiting for {holder} of {} to start", host.name).into()));
+            return Ok(Some(format!("waiting for {holder} on {} to start", host.name).into()));
         }
     }
     if let Some(join) = join_command(cx, host, &mark)? {
@@ -222,8 +219,8 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
     if keeps_list {
         Mark { members: mark.members, ..Mark::default() }.write(host).await?;
         let name = &host.name;
-        let text = format!("the API server of {name} must restart without the other members of etcd");
-        return Ok(Some(Reason::from(text).because("no other API server works")));
+        let text = format!("the API server on {name} must restart with only its local etcd member");
+        return Ok(Some(Reason::from(text).because("no other API server is healthy")));
     }
     Mark::delete(host).await.map(|()| None)
 }
@@ -238,7 +235,7 @@ fn command<'c>(cx: &'c Context, name: &str) -> Option<&'c str> {
 fn join_command<'c>(cx: &'c Context, host: &Host, mark: &Mark) -> Result<Option<&'c str>> {
     let join = command(cx, "join");
     if mark.balancer && join.is_none() {
-        let text = format!("an earlier run has taken {} out of its load balancer", host.name);
+        let text = format!("an earlier run removed {} from its load balancer", host.name);
         let hint = "set `api_leave` and `api_join` as in that run";
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
@@ -248,7 +245,7 @@ fn join_command<'c>(cx: &'c Context, host: &Host, mark: &Mark) -> Result<Option<
 /// Returns the command of a setting for a node.
 fn command_for(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<String> {
     let filled = for_node(line, &host.name, &*cx.inventory);
-    filled.map_err(|why| Failure::last(format!("the command in `{setting}` {why}")).for_certain())
+    filled.map_err(|why| Failure::last(format!("the `{setting}` command {why}")).for_certain())
 }
 
 /// Runs a command of the user for a node, on this machine.
@@ -258,6 +255,6 @@ async fn tell_balancer(cx: &Context, host: &Host, setting: &str, line: &str) -> 
     if output.ok() {
         return Ok(());
     }
-    let text = format!("the command in `{setting}` has ended with exit code {}", output.code);
+    let text = format!("the `{setting}` command exited with code {}", output.code);
     Err(Failure::transient(text).with_output(failure::tail(&failure::said(&output))))
 }
