@@ -8,7 +8,7 @@ use runtime::port::HttpClient;
 pub fn mistake(url: &str) -> Option<String> {
     let uri = url.parse::<Uri>().unwrap_or_default();
     if Address(url).has_login() {
-        return Some("an address in `url` has a login; name one that needs no login".to_string());
+        return Some("a URL in `url` contains credentials; use one that needs no authentication".to_string());
     }
     // A query can name a further address.
     let path = url.split('?').next().unwrap_or_default();
@@ -17,9 +17,10 @@ pub fn mistake(url: &str) -> Option<String> {
         .skip(1)
         .any(|rest| rest.starts_with("http://") || rest.starts_with("https://"))
     {
-        return Some(format!("`{url}` is more than one address"));
+        return Some(format!("`{url}` contains more than one URL"));
     }
-    (!matches!(uri.scheme_str(), Some("http" | "https"))).then(|| format!("`{url}` is not an address"))
+    (!matches!(uri.scheme_str(), Some("http" | "https")))
+        .then(|| format!("`{url}` is not an HTTP or HTTPS URL"))
 }
 
 /// Describes the answer of an address. As for a probe of Kubernetes, a status from 200 to 399 is a success.
@@ -30,8 +31,8 @@ pub(crate) async fn ask(http: &dyn HttpClient, url: &str) -> Result<String, Stri
         answer = http.send("HEAD", url, &[], "").await;
     }
     match answer.status {
-        0 => Err(format!("{url} does not answer: {}", answer.error)),
-        status @ 200..400 => Ok(format!("{url} answers {status}")),
-        status => Err(format!("{url} answers {status}")),
+        0 => Err(format!("{url} is unreachable: {}", answer.error)),
+        status @ 200..400 => Ok(format!("{url} returned HTTP {status}")),
+        status => Err(format!("{url} returned HTTP {status}")),
     }
 }

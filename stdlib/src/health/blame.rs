@@ -115,7 +115,7 @@ fn is_ignored_by_scheduler(session: &Session, pod: &Pod) -> bool {
 /// Returns the culprit of a pod that is not Ready, with the causes that its status does not show.
 pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
     if is_ignored_by_scheduler(session, pod) {
-        return Reason::from("the scheduler has not tried to place it")
+        return Reason::from("the scheduler has not tried to schedule it")
             .advising(SCHEDULER_HINT.into())
             .blaming(Culprit::cluster().everywhere());
     }

@@ -302,7 +302,7 @@ fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem 
     let down = conditions.iter().find(|c| c.type_ == "Available" && c.status != "True")?;
     let name = api::name(&service.metadata);
     let reason = down.reason.as_deref().unwrap_or("no reason given");
-    let text = format!("API {name} is not available ({reason})");
+    let text = format!("APIService {name} is unavailable ({reason})");
 
     let since = down.last_transition_time.as_ref();
     let is_recent = since.is_none_or(|time| time.0.as_second() + ABANDONED_API > now.as_second());
@@ -312,7 +312,7 @@ fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem 
         return None;
     }
     if was_available.is_some() {
-        return Some(Reason::from(text + ", but was before the run").blaming(Culprit::cluster()));
+        return Some(Reason::from(text + ", but was available before the run").blaming(Culprit::cluster()));
     }
     Some(Reason::from(text).blaming(Culprit::cluster()))
 }

@@ -130,7 +130,7 @@ pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Resul
         let lasts = lasts.map_or(LEASE_SECONDS, |seconds| i64::from(seconds).max(LEASE_SECONDS));
         let mut own = pods.iter().filter(|pod| is_component(pod, name));
         let late = !renewed(lease, now, lasts) && own.any(|pod| elects(pod, lease.is_some()));
-        late.then(|| format!("no {name} has renewed its lease for {lasts}s").into())
+        late.then(|| format!("no {name} has renewed the leader lease for {lasts}s").into())
     }))
 }
 

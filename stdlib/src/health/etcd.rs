@@ -16,7 +16,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     }
     let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     if known.is_empty() {
-        return Err(Failure::last("kup knows no host that runs etcd"));
+        return Err(Failure::last("no etcd hosts are known"));
     }
     let mut silent = None;
     for node in &known {
@@ -44,9 +44,9 @@ pub async fn check_embedded(cx: &Context, members: &[&Node]) -> Result<String> {
             node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
         let lacks = |kind: &str| conditions.iter().any(|found| found.type_ == kind && found.status != "True");
         let problem = match (lacks(VOTES), lacks("Ready")) {
-            (true, _) => format!("the member of {name} does not vote in its etcd").into(),
+            (true, _) => format!("the etcd member on {name} is not a voting member").into(),
             // If the server is down, the other condition stays as it was.
-            (false, true) => format!("{name}, which has a member of etcd, is not Ready").into(),
+            (false, true) => format!("{name}, which runs an etcd member, is NotReady").into(),
             // Both conditions stay true for a while after a server has stopped.
             (false, false) => match servers::check_one(cx, member).await {
                 Some(problem) => problem,

@@ -29,8 +29,8 @@ const READ_PAUSES: [u64; 4] = [1, 3, 4, 4];
 const LEASE_SECONDS: i32 = 40;
 
 /// What a user lacks if kup may not read the leases.
-pub(crate) const MISSING_RIGHT: &str = "the right to list the leases in kube-node-lease, which `kup rbac` prints; without it, \
-    kup can miss a node that has failed in the last minute";
+pub(crate) const MISSING_RIGHT: &str = "permission to list leases in kube-node-lease (see `kup rbac`); \
+    without it, kup may miss a node that failed in the last minute";
 
 /// The nodes whose kubelet has stopped.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(crate) struct SilentNodes {
 
 /// Returns the problem of a silent node.
 pub(crate) fn problem(name: &str) -> Reason {
-    let text = format!("node {name} still looks Ready, but its kubelet does not answer");
+    let text = format!("node {name} still shows Ready, but its kubelet has stopped sending heartbeats");
     Reason::from(text).blaming(Culprit::node(name).down())
 }
 
@@ -109,7 +109,8 @@ pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -
         let names: Vec<&str> = suspects.keys().copied().collect();
         let silent = silent_nodes(&cx.ports, &cx.inventory, &names).await?;
         let describe = |node: &String| {
-            Reason::from(format!("pod {} only looks Ready", suspects[node.as_str()])).because(problem(node))
+            Reason::from(format!("pod {} has a stale Ready status", suspects[node.as_str()]))
+                .because(problem(node))
         };
         Ok::<_, Failure>(silent.names.first().map(describe))
     };

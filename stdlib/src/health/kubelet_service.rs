@@ -48,14 +48,14 @@ impl Service {
         // This text stays the same while systemd restarts the unit again and again.
         let loops = || {
             let code = failure::printable(of("ExecMainStatus"));
-            format!("the service {unit} of {host} does not stay up: auto-restart, last exit code {code}")
+            format!("{unit} on {host} is crash-looping: auto-restart, last exit code {code}")
         };
         let problem = match (of("ActiveState"), of("SubState")) {
             // Another unit can run the kubelet, for example that of k0s.
             _ if of("LoadState") != "loaded" => None,
             (_, state) if state.contains("auto-restart") => Some(loops()),
             ("active", _) => (is_restarted && is_new).then(loops),
-            _ => Some(format!("the service {unit} of {host} is {}", systemd::state(said))),
+            _ => Some(format!("{unit} on {host} is {}", systemd::state(said))),
         };
         // systemd has given up, or its restarts do not help, unless the unit is just on its way up or down.
         let waiting_helps = of("ActiveState").ends_with("ing") && !of("SubState").contains("auto-restart");

@@ -126,7 +126,7 @@ fn manifest_of<'m>(manifests: &'m [Manifest], name: &str) -> Option<&'m Manifest
 /// Returns the problem of a component without a manifest.
 fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Problem {
     let lost = control_plane::components(node).find(|name| manifest_of(manifests, name).is_none())?;
-    Some(format!("{} has no valid manifest of {lost} in {}", node.name, printable(folder)).into())
+    Some(format!("{} has no valid {lost} manifest in {}", node.name, printable(folder)).into())
 }
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
@@ -145,9 +145,9 @@ async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Pro
             }
             ContainerSearch::Nothing => Some(match pod_log::of_component(host, name).await {
                 error if error.is_empty() => Reason::from(format!(
-                    "{name} does not run on {on}; `crictl ps -a --name {name}` and `crictl logs` there show why"
+                    "{name} is not running on {on}; check `crictl ps -a --name {name}` and `crictl logs` on that node"
                 )),
-                error => Reason::from(format!("{name} does not run on {on}")).because(error),
+                error => Reason::from(format!("{name} is not running on {on}")).because(error),
             }),
             ContainerSearch::NoClient | ContainerSearch::Failed(_) => None,
         };
@@ -176,7 +176,7 @@ fn difference(manifest: &Json, pod: &Pod) -> Option<String> {
         let words = [items(&wanted["command"]), items(&wanted["args"])].concat();
         if let Some(word) = words.iter().filter_map(Json::as_str).find(|word| !has(word)) {
             return Some(match word.split(['=', ' ']).next().filter(|flag| flag.starts_with('-')) {
-                Some(flag) => format!("a new setting of {flag}"),
+                Some(flag) => format!("a new value for {flag}"),
                 None => "a new command".to_string(),
             });
         }

@@ -36,7 +36,7 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| {
-        Reason::from(format!("the API is not ready: {}", readiness.text)).blaming(Culprit::cluster())
+        Reason::from(format!("the API server is not ready: {}", readiness.text)).blaming(Culprit::cluster())
     });
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(ports.clock.wall()))))
 }

@@ -58,11 +58,11 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
     let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
     let silent = || {
-        let text = format!("the kubelet of {name} has not been heard of for {HEARTBEAT_SECONDS}s");
+        let text = format!("the kubelet on {name} has not sent a heartbeat for {HEARTBEAT_SECONDS}s");
         Reason::from(text).blaming(Culprit::node(name).down())
     };
     let unnamed = || {
-        Reason::from(format!("the kubelet of {name} has not reported its version"))
+        Reason::from(format!("the kubelet on {name} has not reported its version"))
             .blaming(Culprit::node(name))
     };
     problem(node)
@@ -104,7 +104,7 @@ pub(crate) fn unfit(node: &LiveNode) -> Option<String> {
         let reason = ready.reason.as_deref().filter(|reason| !matches!(*reason, "" | "KubeletNotReady"));
         let why = reason.or(ready.message.as_deref()).filter(|why| !why.is_empty());
         let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
-        return Some(format!("node {name} is not Ready{why}"));
+        return Some(format!("node {name} is NotReady{why}"));
     }
     let pressure = PRESSURES.into_iter().find(|kind| node.problems.iter().any(|problem| problem == kind));
     pressure.map(|kind| format!("node {name} has {kind}"))
@@ -115,16 +115,15 @@ pub(crate) fn unfit(node: &LiveNode) -> Option<String> {
 pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Failure {
     let known = cx.inventory.nodes.get(name).map(|node| Host::named(cx, node));
     let Some(host) = known.filter(Host::has_systemd) else {
-        let hint = format!("`kubectl describe node {name}` shows more");
+        let hint = format!("check `kubectl describe node {name}`");
         return Failure::last(why).with_hint(hint).blaming(Culprit::node(name).down());
     };
     let unit = rancher::kubelet_unit(&host);
     match host.run(Command::read(["systemctl", "is-active", unit])).await {
         Ok(output) => {
-            let cause = format!("its service {unit} is {}", failure::printable(&failure::said(&output)));
-            let hint = format!(
-                "on {name}, `journalctl -u {unit}` shows the cause, and `systemctl restart {unit}` often repairs it"
-            );
+            let cause = format!("its {unit} service is {}", failure::printable(&failure::said(&output)));
+            let hint =
+                format!("on {name}, check `journalctl -u {unit}`; `systemctl restart {unit}` often fixes it");
             // A kubelet that runs can find its API server again.
             let culprit = Culprit { waiting_helps: output.ok(), ..Culprit::node(name) };
             Failure::last(why).because(cause).with_hint(hint).blaming(culprit)

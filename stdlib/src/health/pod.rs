@@ -62,7 +62,7 @@ pub(crate) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
 pub(crate) fn last_warning(events: &[Event]) -> Reason {
     let Some(warning) = current_warning(events) else { return Reason::default() };
     match network_error(warning) {
-        Some(error) => Reason::from("the network plugin of its node does not work").because(short(error)),
+        Some(error) => Reason::from("the CNI plugin on its node is failing").because(short(error)),
         None => short(without_preamble(warning.message.as_deref().unwrap_or_default())).into(),
     }
 }
@@ -174,7 +174,11 @@ pub(crate) fn causes(pod: &Pod) -> Reason {
 pub(crate) fn unschedulable(pod: &Pod) -> Option<String> {
     let placed = api::condition(pod, "PodScheduled").filter(|placed| placed.status == "False")?;
     let why = placed.message.as_deref().map(short).unwrap_or_default();
-    Some(if why.is_empty() { "no node takes it".to_string() } else { format!("no node takes it: {why}") })
+    Some(if why.is_empty() {
+        "it is unschedulable".to_string()
+    } else {
+        format!("it is unschedulable: {why}")
+    })
 }
 
 /// Returns how a container last ended.
@@ -182,7 +186,7 @@ fn crashed(container: &ContainerStatus) -> Option<String> {
     let ended = container.last_state.as_ref()?.terminated.as_ref()?;
     let reason = ended.reason.as_deref().filter(|reason| *reason != "Error");
     let reason = reason.map(|reason| format!(" ({reason})")).unwrap_or_default();
-    Some(format!("container {} ended with exit code {}{reason}", container.name, ended.exit_code))
+    Some(format!("container {} exited with code {}{reason}", container.name, ended.exit_code))
 }
 
 fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
@@ -228,7 +232,7 @@ mod tests {
         );
         assert_eq!(
             waits("CrashLoopBackOff", "back-off 5m0s"),
-            "db-0 is not Ready (CrashLoopBackOff) <- container db ended with exit code 137 (OOMKilled)"
+            "db-0 is not Ready (CrashLoopBackOff) <- container db exited with code 137 (OOMKilled)"
         );
         assert_eq!(
             waits("CreateContainerConfigError", "secret \"db\" not found"),
@@ -240,7 +244,7 @@ mod tests {
         let pending = pod(json!({ "conditions": condition }));
         assert_eq!(
             not_ready(&pending).unwrap(),
-            "db-0 is not Ready <- no node takes it: 0/3 nodes are available"
+            "db-0 is not Ready <- it is unschedulable: 0/3 nodes are available"
         );
     }
 
@@ -255,7 +259,7 @@ mod tests {
                 events.iter().map(|event| serde_json::from_value(event.clone()).unwrap()).collect();
             last_warning(&events).to_string()
         };
-        let network = "the network plugin of its node does not work";
+        let network = "the CNI plugin on its node is failing";
         let id = "3a59c4c17814dcbc0064b39d39c8c893bf4e5b5d423b44ef74d6742021c90f75";
         let failed = "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to";
         for (reason, message, error) in [

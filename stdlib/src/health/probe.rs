@@ -42,7 +42,7 @@ pub(super) async fn member(host: Host) -> Result<Etcd, Symptom> {
         let member = match member::find(&*host.shell, host.node.as_deref()).await? {
             MemberSearch::Member(member) => member,
             MemberSearch::Nothing => {
-                return Err(Symptom::Silent(format!("no etcd runs on {}", host.name).into()));
+                return Err(Symptom::Silent(format!("etcd is not running on {}", host.name).into()));
             }
             MemberSearch::NoClient => return Err(unknown(&containers::no_client(&host))),
             MemberSearch::Failed(output) => return Err(unknown(&failure::classify("crictl ps", &output))),
@@ -91,10 +91,12 @@ async fn at_address(host: &Host, address: &str) -> Result<(), Symptom> {
     let curl = component::http_status(host, &url).await?;
     let is_refused = match curl.stdout.trim() {
         "200" => return Ok(()),
-        "000" => return Err(Symptom::Silent(format!("{url} does not answer").into())),
+        "000" => return Err(Symptom::Silent(format!("{url} is not responding").into())),
         "401" | "403" => true,
         "" => false,
-        code => return Err(Symptom::Failing(format!("{url} answers {}", failure::printable(code)).into())),
+        code => {
+            return Err(Symptom::Failing(format!("{url} returned HTTP {}", failure::printable(code)).into()));
+        }
     };
     let server = format!("--server={address}");
     let kubeconfig = "--kubeconfig=/etc/kubernetes/admin.conf";
@@ -105,7 +107,7 @@ async fn at_address(host: &Host, address: &str) -> Result<(), Symptom> {
         // The server has answered curl, so kubectl has a problem of its own. A server without kubeadm has no admin.conf.
         Err(Symptom::Silent(_) | Symptom::Unknown(_)) if is_refused => Ok(()),
         Err(Symptom::Silent(cause) | Symptom::Unknown(cause)) => {
-            let advice = Reason::from(format!("curl does not work on {}; install it there", host.name));
+            let advice = Reason::from(format!("cannot run curl on {}; install it", host.name));
             Err(Symptom::Unknown(advice.because(cause)))
         }
         answer => answer,
@@ -131,7 +133,7 @@ fn unknown(failure: &Failure) -> Symptom {
 
 async fn in_time<T>(host: &Host, ask: impl Future<Output = Result<T, Symptom>>) -> Result<T, Symptom> {
     let late = |_| {
-        Symptom::Unreachable(format!("{} did not answer within {}s", host.name, TIMEOUT.as_secs()).into())
+        Symptom::Unreachable(format!("{} did not respond within {}s", host.name, TIMEOUT.as_secs()).into())
     };
     tokio::time::timeout(TIMEOUT, ask).await.map_err(late)?
 }

@@ -7,7 +7,7 @@ use crate::verb::*;
 
 /// Returns the finding for a workload whose controller has not yet processed its latest change.
 fn unseen(name: &str, kind: &str) -> Option<String> {
-    Some(format!("{kind} {name} has changed, and its controller has not reacted yet"))
+    Some(format!("{kind} {name} has changed, but its controller has not observed the change yet"))
 }
 
 /// Returns what is missing in the rollout of a DaemonSet. With `OnDelete`, the user updates the
@@ -41,7 +41,7 @@ pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
     let is_down = usize::try_from(unavailable).is_ok_and(|pods| (1..=left_out.len()).contains(&pods));
     (updated < wanted && is_down && unavailable >= most).then(|| {
         format!(
-            "DaemonSet {}: {updated} of {wanted} pods are updated. The others follow when {} is back or deleted",
+            "DaemonSet {}: {updated} of {wanted} pods are updated. The rest are updated when {} is back or deleted",
             api::full_name(&set.metadata),
             left_out.join(", ")
         )
@@ -63,18 +63,20 @@ pub(crate) fn deployment(deployment: &Deployment) -> Result<Option<String>> {
         return Err(Failure::last(format!(
             "Deployment {name} made no progress for {seconds}s (ProgressDeadlineExceeded): {message}"
         ))
-        .with_hint("repair what blocks its pods; the Deployment tries again after its next change"));
+        .with_hint(
+            "fix what is blocking its pods; the rollout is retried when the Deployment next changes",
+        ));
     }
     let wanted = deployment.spec.replicas.unwrap_or(1);
     let updated = status.updated_replicas.unwrap_or_default();
     if updated < wanted {
         let paused = deployment.spec.paused.unwrap_or_default();
-        let why = if paused { ", and it is paused" } else { "" };
+        let why = if paused { ", and the rollout is paused" } else { "" };
         return Ok(Some(format!("Deployment {name}: {updated} of {wanted} pods are updated{why}")));
     }
     let old = status.replicas.unwrap_or_default() - updated;
     if old > 0 {
-        return Ok(Some(format!("Deployment {name}: {old} old pods are still there")));
+        return Ok(Some(format!("Deployment {name}: {old} old pods are pending termination")));
     }
     let available = status.available_replicas.unwrap_or_default();
     Ok((available < updated)
@@ -137,10 +139,10 @@ mod tests {
             seen(
                 json!({ "observedGeneration": 1, "updatedReplicas": 3, "replicas": 3, "availableReplicas": 3 })
             ),
-            "Deployment n/x has changed, and its controller has not reacted yet"
+            "Deployment n/x has changed, but its controller has not observed the change yet"
         );
         assert_eq!(seen(status(1, 4, 4)), "Deployment n/x: 1 of 3 pods are updated");
-        assert_eq!(seen(status(3, 4, 4)), "Deployment n/x: 1 old pods are still there");
+        assert_eq!(seen(status(3, 4, 4)), "Deployment n/x: 1 old pods are pending termination");
         assert_eq!(seen(status(3, 3, 2)), "Deployment n/x: 2 of 3 updated pods are available");
         assert_eq!(seen(status(3, 3, 3)), "done");
         let mut late = status(1, 4, 3);
@@ -173,7 +175,7 @@ mod tests {
             let left_out: Vec<String> = left_out.iter().map(|node| node.to_string()).collect();
             held_up(&of(spec, status), &left_out)
         };
-        let text = "DaemonSet n/x: 0 of 4 pods are updated. The others follow when w2 is back or deleted";
+        let text = "DaemonSet n/x: 0 of 4 pods are updated. The rest are updated when w2 is back or deleted";
         assert_eq!(reason(json!({}), 0, 3, &["w2"]).as_deref(), Some(text));
         assert_eq!(reason(json!({}), 0, 3, &[]), None, "no node is left out");
         assert_eq!(reason(json!({}), 0, 2, &["w2"]), None, "another pod is unavailable, too");

@@ -122,8 +122,8 @@ fn blind_spots(inventory: &Inventory) -> Vec<String> {
     };
     let members = names(&|node| node.etcd);
     if inventory.cluster.is_empty() {
-        let text = "without a cluster, kup does not ask etcd before it changes the host of a member; write `wait healthy etcd` \
-                    before each such step";
+        let text = "without a kubeconfig, kup does not check etcd health before it changes an etcd host; \
+                    add `wait healthy etcd` before each such step";
         return Vec::from_iter((members.len() > 1).then(|| text.to_string()));
     }
     let mut warnings = Vec::new();
@@ -132,8 +132,8 @@ fn blind_spots(inventory: &Inventory) -> Vec<String> {
     let has_sqlite = servers.len() == 1 && rancher::distribution(&inventory.nodes[&servers[0]]).is_some();
     if members.is_empty() && !servers.is_empty() && !has_sqlite {
         warnings.push(
-            "kup knows no host of etcd, so it cannot ask the members before it takes a control plane node out of service; give \
-             their hosts the role `etcd` in a hosts file, with `--hosts FILE`"
+            "no etcd hosts are known, so kup cannot check etcd health before it takes a control plane \
+             node out of service; list them with the role `etcd` in a hosts file (`--hosts FILE`)"
                 .to_string(),
         );
     }
@@ -141,15 +141,15 @@ fn blind_spots(inventory: &Inventory) -> Vec<String> {
     if !closed_members.is_empty() {
         let nodes = first_of(&closed_members, 5);
         warnings.push(format!(
-            "kup cannot ask the etcd of {nodes}, because there is neither etcdctl nor an API server; it only checks the kubelet"
+            "kup cannot check etcd on {nodes}, because there is neither etcdctl nor an API server; it only checks the kubelet"
         ));
     }
     let closed_servers = names(&|node| node.control_plane && !has_known_server(node, inventory));
     if !closed_servers.is_empty() && servers.len() > 1 {
         let nodes = first_of(&closed_servers, 5);
         warnings.push(format!(
-            "kup cannot ask the API server of {nodes}, because it is neither a static pod nor a known unit; name its unit in a \
-             hosts file, with `units`"
+            "kup cannot check the API server on {nodes}, because it is neither a static pod nor a known \
+             systemd unit; set `units` in a hosts file"
         ));
     }
     warnings
@@ -217,18 +217,18 @@ impl<'n> Answers<'n> {
         let Some(etcd) = self.members.iter().find_map(|(_, answer)| answer.as_ref().ok()) else {
             return Vec::new();
         };
-        let late = || Failure::transient(format!("{} did not answer in time", etcd.host.name));
+        let late = || Failure::transient(format!("{} did not respond in time", etcd.host.name));
         let asked = tokio::time::timeout(TIMEOUT, self.unhealthy_others(etcd)).await;
         match asked.unwrap_or_else(|_| Err(late())) {
             Ok(names) => {
                 let problem = |name: String| {
-                    let reason = format!("the etcd member {name} is not ready");
+                    let reason = format!("etcd member {name} is not ready");
                     (name, ServerProblem::new(Severity::Member, reason))
                 };
                 names.into_iter().map(problem).collect()
             }
             Err(failure) => {
-                let reason = Reason::from("kup cannot list the members of etcd").because(failure.reason());
+                let reason = Reason::from("kup cannot list the etcd members").because(failure.reason());
                 vec![("etcd".to_string(), ServerProblem::new(Severity::Unknown, reason))]
             }
         }
@@ -279,11 +279,11 @@ fn describe(
                 Reason::from(format!("{name} is not ready")).blaming(culprit),
             );
         }
-        Symptom::Unknown(cause) => (format!("kup cannot ask the {component} of {name}"), cause),
+        Symptom::Unknown(cause) => (format!("kup cannot check {component} on {name}"), cause),
         Symptom::Silent(cause)
         | Symptom::Failing(cause)
         | Symptom::Alarm(cause)
-        | Symptom::Unreachable(cause) => (format!("the {component} of {name} is not ready"), cause),
+        | Symptom::Unreachable(cause) => (format!("{component} on {name} is not ready"), cause),
     };
     ServerProblem::new(severity, Reason::from(text).because(cause.clone()).blaming(culprit))
 }

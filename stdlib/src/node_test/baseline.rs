@@ -82,7 +82,7 @@ pub(super) async fn take(
     let mut failures = 0;
     loop {
         let attempt = runtime::throttling::timeout(LIMIT, Box::pin(attempt(cx, node, turn, partial))).await;
-        let timeout = || Failure::transient(format!("the test took more than {}s", LIMIT.as_secs()));
+        let timeout = || Failure::transient(format!("the test timed out after {}s", LIMIT.as_secs()));
         let failure = match attempt.unwrap_or_else(|| Err(timeout())) {
             Ok(tested) => return Ok(tested),
             Err(failure) => failure,
@@ -115,7 +115,7 @@ fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tes
 
     let message = format!("cannot test {} before its first change: {}", node.name, failure.message);
     let way_out =
-        Advice::from("to change nodes without testing them, add `node_test` to the setting `turn_off`");
+        Advice::from("to change nodes without testing them, add `node_test` to the `turn_off` setting");
     Err(Failure { message, hint: Advice::join([&failure.hint, &way_out]), ..failure })
 }
 
@@ -181,7 +181,7 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
         match registries::of_pods(cx, node).await {
             Ok(repositories) => extras.repositories = repositories,
             Err(failure) if failure.class == Class::Final => {
-                gaps.push(untested("the registries", &failure.message))
+                gaps.push(untested("registry access", &failure.message))
             }
             Err(failure) => return Err(failure),
         }
@@ -189,7 +189,7 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
     if turn.tries_node_ports {
         match &*recent::node_ports(cx).await? {
             Some(exposed) => extras.node_ports = exposed.iter().take(ports::MOST).cloned().collect(),
-            None => gaps.push(untested("NodePorts", "kup may not list Services")),
+            None => gaps.push(untested("NodePorts", "kup is not allowed to list Services")),
         }
     }
 

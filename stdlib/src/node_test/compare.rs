@@ -162,7 +162,7 @@ impl Comparison {
             (Some(before), Some(now)) if facts::is_worse(now, before) => {
                 self.losses.push(failed_test(change.name, now))
             }
-            (Some(FAILED), Some(OK)) => self.differences.push(format!("repaired: {text}")),
+            (Some(FAILED), Some(OK)) => self.differences.push(format!("fixed: {text}")),
             _ => {}
         }
     }
@@ -171,8 +171,8 @@ impl Comparison {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let registry = registries::registry_of(change.name);
         let text = match now {
-            LOGIN => format!("the registry {registry} refuses the runtime"),
-            _ => format!("the runtime cannot reach the registry {registry}"),
+            LOGIN => format!("registry {registry} denies access to the container runtime"),
+            _ => format!("the container runtime cannot reach registry {registry}"),
         };
         if registries::rank(now) < registries::rank(before) {
             self.lose(change, registry, text, PATIENCE);
@@ -195,7 +195,7 @@ impl Comparison {
             _ => text.split(' ').next().unwrap_or(text).to_string(),
         };
         let text =
-            format!("the {} limit in pods is {} instead of {}", change.name, words(now), words(before));
+            format!("the {} limit in pods changed from {} to {}", change.name, words(before), words(now));
         // No application needs a core file to run.
         let is_harmless = asked.limits
             || change.name == "core-file-size"
@@ -205,7 +205,7 @@ impl Comparison {
 
     fn mtu(&mut self, change: &Change, asked: &Asked) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
-        let text = format!("the MTU of {} is {now} instead of {before}", change.name);
+        let text = format!("the MTU of {} changed from {before} to {now}", change.name);
         let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || asked.words.contains(now);
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
@@ -219,9 +219,9 @@ impl Comparison {
             return;
         }
 
-        let subject = if change.group == DEVICE { "the number of devices of" } else { "allocatable" };
+        let subject = if change.group == DEVICE { "the device count of" } else { "allocatable" };
         let text =
-            format!("{subject} {name} is {} instead of {}", in_words(name, now), in_words(name, before));
+            format!("{subject} {name} changed from {} to {}", in_words(name, before), in_words(name, now));
         if is_device {
             let patience = if name.contains("gpu") || name.starts_with("nvidia.com/") {
                 GPU_PATIENCE
@@ -243,10 +243,9 @@ impl Comparison {
         let (has, lacks) = match change.group {
             ADDRESS => (format!("pods get an {name} address"), format!("pods get no {name} address")),
             CONFINEMENT => (format!("{name} confines pods"), format!("{name} does not confine pods")),
-            HANDLER => (
-                format!("the runtime has the handler {name}"),
-                format!("the runtime lacks the handler {name}"),
-            ),
+            HANDLER => {
+                (format!("runtime handler {name} is available"), format!("runtime handler {name} is missing"))
+            }
             _ => (
                 format!("the CSI driver {name} is registered"),
                 format!("the CSI driver {name} is not registered"),
@@ -309,7 +308,7 @@ impl Comparison {
             (Some(before), Some(now)) if is_read_only(now) && !is_read_only(before) => {
                 (format!("{path} is read-only"), true)
             }
-            (Some(before), Some(now)) => (format!("{path} is {now} instead of {before}"), false),
+            (Some(before), Some(now)) => (format!("{path} changed from {before} to {now}"), false),
             (None, _) => (format!("{path} is mounted"), false),
         };
 
@@ -332,12 +331,12 @@ impl Comparison {
             program => program,
         };
         let text = match (change.group, change.before, change.now) {
-            (PORT, Some(_), None) => format!("{program} does not offer port {port} to the network"),
+            (PORT, Some(_), None) => format!("{program} no longer listens on port {port} externally"),
             (PORT, None, Some(_)) => {
-                return self.differences.push(format!("{program} offers port {port} to the network"));
+                return self.differences.push(format!("{program} now listens on port {port} externally"));
             }
             (REACHED_PORT, Some(before), Some(now)) if facts::is_worse(now, before) => {
-                format!("other nodes cannot reach port {port} of {program}{}", how_often(now))
+                format!("other nodes cannot reach {program} on port {port}{}", how_often(now))
             }
             _ => return,
         };
@@ -359,26 +358,24 @@ impl Comparison {
         let is_for_volumes = STORAGE_SERVICES.contains(&name);
         match (change.before, change.now) {
             (Some(before), Some(FAILED)) if matches!(before, "running" | "active") || is_for_volumes => {
-                self.lose(change, &unit, format!("the service {name} has failed"), PATIENCE);
+                self.lose(change, &unit, format!("service {name} has failed"), PATIENCE);
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
                 let is_asked =
                     asked.fewer_programs || asked.words.contains(name) || asked.words.contains(&unit);
-                let text = format!("the service {name}, which volumes need, is not running");
+                let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }
             // It can still fail at its start timeout.
             (Some("running"), Some("starting")) => {
-                self.lose(change, &unit, format!("the service {name} is still starting"), DRIVER_PATIENCE);
+                self.lose(change, &unit, format!("service {name} is still starting"), DRIVER_PATIENCE);
             }
             (_, Some(FAILED)) => {
-                self.differences.push(format!("the service {name}, which did not run before, has failed"))
+                self.differences.push(format!("service {name} has failed (it was not running before)"))
             }
-            (Some("running"), None) => {
-                self.differences.push(format!("the service {name} does not run any more"))
-            }
+            (Some("running"), None) => self.differences.push(format!("service {name} is no longer running")),
             (None | Some(FAILED), Some("running")) => {
-                self.differences.push(format!("the service {name} runs"))
+                self.differences.push(format!("service {name} is now running"))
             }
             _ => {}
         }
@@ -386,7 +383,7 @@ impl Comparison {
 
     fn runtime_setting(&mut self, change: &Change, asked: &Asked) {
         if change.before == Some(OWN) && change.now.is_none() {
-            let text = format!("containerd does not use your setting {} any more", change.name);
+            let text = format!("containerd no longer applies your setting {}", change.name);
             self.lose_unless(asked.runtime, change, change.name, text, Duration::ZERO);
         }
     }
@@ -397,10 +394,10 @@ impl Comparison {
         for change in changes(before, now, KUBELET) {
             let name = change.name;
             let text = match (change.before, change.now) {
-                (_, None) => format!("{name} is gone"),
+                (_, None) => format!("{name} was removed"),
                 (_, Some(now)) if now.starts_with('#') => format!("{name} has a new value"),
                 (Some(before), Some(now)) if !before.starts_with('#') => {
-                    format!("{name} is {now} instead of {before}")
+                    format!("{name} changed from {before} to {now}")
                 }
                 (_, Some(now)) => format!("{name} is {now}"),
             };
@@ -410,14 +407,14 @@ impl Comparison {
                 .filter(|_| facts::get(now, OWN_KUBELET, name).is_none());
             match file {
                 Some(file) if !asked.kubelet => {
-                    let text = format!("the kubelet has lost a setting from {file}: {text}");
+                    let text = format!("the kubelet lost a setting from {file}: {text}");
                     self.lose(&change, name.trim_start_matches('-'), text, Duration::ZERO);
                 }
                 _ => others.push(text),
             }
         }
         if !others.is_empty() {
-            self.differences.push(format!("settings of the kubelet: {}", first_of(&others, 8)));
+            self.differences.push(format!("kubelet settings: {}", first_of(&others, 8)));
         }
     }
 
@@ -426,7 +423,7 @@ impl Comparison {
         let is_noise =
             matches!((before.parse(), now.parse()), (Ok(before), Ok(now)) if !is_other_amount(before, now));
         if !is_noise {
-            self.differences.push(format!("{} is {now} instead of {before}", change.name));
+            self.differences.push(format!("{} changed from {before} to {now}", change.name));
         }
     }
 }

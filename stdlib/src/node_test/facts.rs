@@ -80,18 +80,18 @@ pub(super) const ESSENTIAL: [&str; 3] = [POD, API, DNS];
 
 /// Each test with its subject, and with what it means that it fails.
 const WORDS: [(&str, &str, &str); 12] = [
-    (SCHEDULER, "the scheduler", "the scheduler places no pods"),
-    (POD, "pods and their network", "no pod starts"),
-    (API, "the way to the API", "pods cannot reach the Service of the API"),
-    (DNS, "the DNS", "pods get no answer from the DNS"),
-    (TO_OTHER_NODE, "the way to the pods of other nodes", "pods cannot reach the pods of other nodes"),
-    (LARGE_PACKETS, "large packets", "large packets of pods do not reach other nodes"),
-    (FROM_OTHER_NODE, "the way from other nodes", "other nodes cannot reach its pods"),
-    (SECOND_ADDRESS, "the second address of pods", "other nodes cannot reach the second address of its pods"),
-    (NAME_SERVER, "the way out of the cluster", "pods cannot reach the name servers of the node"),
+    (SCHEDULER, "the scheduler", "the scheduler is not scheduling pods"),
+    (POD, "pod startup and networking", "pods fail to start"),
+    (API, "API access from pods", "pods cannot reach the `kubernetes` Service"),
+    (DNS, "cluster DNS", "DNS lookups from pods fail"),
+    (TO_OTHER_NODE, "pod traffic to other nodes", "pods cannot reach pods on other nodes"),
+    (LARGE_PACKETS, "large packets", "large packets from pods do not reach other nodes"),
+    (FROM_OTHER_NODE, "pod traffic from other nodes", "other nodes cannot reach its pods"),
+    (SECOND_ADDRESS, "secondary pod IPs", "other nodes cannot reach its pods' secondary IPs"),
+    (NAME_SERVER, "pod egress", "pods cannot reach the node's upstream DNS servers"),
     (LOGS, "logs and exec", "the API server cannot reach the kubelet, so `kubectl logs` fails"),
-    (CLOCK, "the clock", "its clock differs from that of this machine"),
-    (SERVICE_UPDATES, "Service updates", "kube-proxy does not apply changes of Services"),
+    (CLOCK, "the clock", "its clock is out of sync with this machine"),
+    (SERVICE_UPDATES, "Service updates", "kube-proxy is not applying Service changes"),
 ];
 
 /// Stands for all facts that need a shell, if they are unknown.
@@ -99,15 +99,15 @@ pub(super) const HOST: &str = "host";
 
 /// The groups that a look can miss as a whole, each with its subject.
 pub(super) const GROUPS: [(&str, &str); 9] = [
-    (LIMIT, "the limits and the network of pods"),
+    (LIMIT, "pod ulimits and networking"),
     (MOUNT, "mounts"),
     (SERVICE, "systemd services"),
     (ROUTE, "routes"),
-    (PORT, "the open ports"),
-    (REACHED_PORT, "the ports from other nodes"),
-    (KUBELET, "the settings"),
+    (PORT, "listening ports"),
+    (REACHED_PORT, "port access from other nodes"),
+    (KUBELET, "the kubelet settings"),
     (RUNTIME, "the containerd settings"),
-    (REGISTRY, "the registries"),
+    (REGISTRY, "registry access"),
 ];
 
 pub(super) fn is_test(name: &str) -> bool {

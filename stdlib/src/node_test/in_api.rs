@@ -63,14 +63,14 @@ pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Re
     let (drivers, devices) = futures::try_join!(drivers, devices::of_node(kube, &cx.inventory, name))?;
     match drivers {
         Some(drivers) => drop(look.facts.insert(CSI.to_string(), drivers)),
-        None => look.cannot_test("the CSI drivers", "kup may not read CSINodes"),
+        None => look.cannot_test("the CSI drivers", "kup is not allowed to read CSINodes"),
     }
     match devices {
         Some(devices) => {
             let counts = devices.into_iter().map(|(driver, count)| (driver, count.to_string()));
             look.facts.insert(DEVICE.to_string(), counts.collect());
         }
-        None => look.cannot_test("the devices of DRA", "kup may not list ResourceSlices"),
+        None => look.cannot_test("DRA devices", "kup is not allowed to list ResourceSlices"),
     }
     Ok(look)
 }

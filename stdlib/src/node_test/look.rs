@@ -107,7 +107,7 @@ impl Look {
 
         sockets.retain(|name, _| drivers.contains_key(name) || had_socket(name));
         for driver in drivers.keys().filter(|driver| !sockets.contains_key(*driver) && !had_socket(driver)) {
-            self.untested.push(untested(&format!("the CSI driver {driver}"), "kup finds no socket for it"));
+            self.untested.push(untested(&format!("the CSI driver {driver}"), "its socket was not found"));
         }
     }
 

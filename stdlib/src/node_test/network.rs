@@ -78,7 +78,7 @@ pub(super) async fn try_pod(
 
     if let Some(inward) = look.unless_unknown(FROM_OTHER_NODE, inward)? {
         if inward.is_empty() && tools.reads_host() && has_other_nodes(cx, node) {
-            look.cannot_test(subject_of(FROM_OTHER_NODE), "no other node could try it");
+            look.cannot_test(subject_of(FROM_OTHER_NODE), "no other node could run the probe");
         }
         for (test, reached) in inward {
             look.reached(&test, reached);
@@ -86,7 +86,7 @@ pub(super) async fn try_pod(
     }
     match log? {
         Some(result) => look.tested(LOGS, result),
-        None => look.cannot_test(subject_of(LOGS), "kup may not read pods/log in kube-system"),
+        None => look.cannot_test(subject_of(LOGS), "kup is not allowed to read pods/log in kube-system"),
     }
     Ok(())
 }
@@ -109,7 +109,7 @@ pub(super) async fn try_from_pod(
         return Ok(());
     }
     let Some(container) = &pod.container else {
-        look.cannot_read(LIMIT, "the kubelet does not name the container of the test pod");
+        look.cannot_read(LIMIT, "the kubelet did not report the test pod's container ID");
         return Ok(());
     };
     let host = Host::named(cx, node);
@@ -121,7 +121,7 @@ pub(super) async fn try_from_pod(
 
     let mut read = facts::read(&said);
     let Some(given) = read.remove("given") else {
-        look.cannot_read(LIMIT, "kup does not find the process of the test pod");
+        look.cannot_read(LIMIT, "the test pod's process was not found");
         return Ok(());
     };
     facts::add(&mut look.facts, read);
@@ -133,7 +133,7 @@ pub(super) async fn try_from_pod(
     let results = reach::from_pod(&host, given.get("pid").map_or("", String::as_str), &tries).await;
     let Some(mut results) = look.unless_unknown(API, results)? else { return Ok(()) };
     for (test, _) in tries.iter().filter(|(test, _)| !results.contains_key(test)) {
-        look.cannot_read(test, "kup cannot run its probe in the network of the test pod");
+        look.cannot_read(test, "kup cannot run its probe in the test pod's network namespace");
     }
     // If small packets do not arrive, large ones show nothing new.
     if results.get(TO_OTHER_NODE).is_some_and(|reached| reached.result != OK) {
@@ -181,7 +181,7 @@ fn outward_tries(
         format!("kubernetes.default.{}", given.get("domain").map_or("svc.cluster.local", String::as_str));
     // The drain of the only node has also evicted the DNS.
     if !dns_pods.is_empty() && !dns_pods.iter().any(api::is_ready) {
-        look.cannot_test(subject_of(DNS), "none of its pods was Ready during the test");
+        look.cannot_test(subject_of(DNS), "no CoreDNS pod was Ready during the test");
     } else if let Some(server) = address("dns") {
         add(DNS, Target::Lookup(server, name.clone()));
     }
@@ -191,7 +191,7 @@ fn outward_tries(
     let addresses = elsewhere.filter_map(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
     let addresses: Vec<IpAddr> = addresses.take(3).collect();
     if addresses.is_empty() && has_other_nodes(cx, node) {
-        look.cannot_test(subject_of(TO_OTHER_NODE), "no other node has a Ready pod of the DNS");
+        look.cannot_test(subject_of(TO_OTHER_NODE), "no other node has a Ready CoreDNS pod");
     }
     let mtu: Option<usize> = facts::get(&look.facts, MTU, "pods").and_then(|mtu| mtu.parse().ok());
     for server in addresses {
@@ -211,8 +211,7 @@ fn outward_tries(
 
 async fn dns_pods(kube: &kube::Client) -> Result<Vec<Pod>> {
     let pods = Api::<Pod>::namespaced(kube.clone(), api::SYSTEM);
-    api::list("list the pods of the DNS", &pods, ListParams::default().labels(api::DNS_LABEL).match_any())
-        .await
+    api::list("list the CoreDNS pods", &pods, ListParams::default().labels(api::DNS_LABEL).match_any()).await
 }
 
 /// Reads the log of a pod, for which the API server asks the kubelet. Returns `None` if kup lacks the right.
@@ -231,7 +230,7 @@ async fn read_log(kube: &kube::Client, pod: &str) -> Result<Option<Result<(), St
             // The message begins with the long address of the log.
             Ok(Some(Err(said.split_once("\": ").map_or(said.as_str(), |(_, error)| error).to_string())))
         }
-        Ok(Err(error)) => Err(api::failure("read the log of the test pod", &error)),
-        Err(_) => Ok(Some(Err("no answer".to_string()))),
+        Ok(Err(error)) => Err(api::failure("read the test pod's log", &error)),
+        Err(_) => Ok(Some(Err("timed out".to_string()))),
     }
 }

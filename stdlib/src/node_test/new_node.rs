@@ -25,13 +25,13 @@ impl Action for TryNewNode {
 
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !TryNewNodeArgs::of(cx)?.tests {
-            return Ok(done("`turn_off` leaves the test out"));
+            return Ok(done("disabled by `turn_off`"));
         }
         Ok(needs("", ""))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let reason = format!("testing a new node of {}", TryNewNodeArgs::of(cx)?.group);
+        let reason = format!("testing a new node in {}", TryNewNodeArgs::of(cx)?.group);
         Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
     }
 
@@ -48,7 +48,7 @@ impl Action for TryNewNode {
             return Ok(Progress::Done(Value::Text(format!("{group} has no new node"))));
         };
         let Some(node) = new.iter().find(|node| node.ready) else {
-            let reason = format!("no new node of {group} is Ready, such as {}", first.name);
+            let reason = format!("no new node in {group} is Ready yet, including {}", first.name);
             return Ok(pending(handle, reason, POLL_INTERVAL));
         };
 

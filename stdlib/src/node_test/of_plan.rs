@@ -56,8 +56,7 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
         // The run names what the plan cannot find out.
         let Some(tools) = tools.or_log() else { continue };
         if of_cluster.is_none() && !node.windows {
-            let unknown =
-                |failure: Failure| vec![untested("whether the API admits its test pod", &failure.message)];
+            let unknown = |failure: Failure| vec![untested("admission of the test pod", &failure.message)];
             of_cluster = Some(retried(&cx.ports, || refused(cx, node, &tools)).await.unwrap_or_else(unknown));
         }
         for gap in tools.untested().into_iter().chain(of_cluster.iter().flatten().cloned()) {
@@ -66,8 +65,11 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
     }
 
     for (gap, (step, nodes)) in gaps {
-        let hint =
-            if gap.contains("kup may not") { "`kup rbac` prints the rights that the test needs" } else { "" };
+        let hint = if gap.contains("kup is not allowed to") {
+            "`kup rbac` prints the required permissions"
+        } else {
+            ""
+        };
         let text = format!("on {}, kup cannot test {}", first_of(&nodes, 3), failure::printable(&gap));
         warnings.push((step, nameless(text).with_hint(hint)));
     }
@@ -136,9 +138,9 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
         for service in STORAGE_SERVICES.iter().filter(|name| facts::get(&facts, NOT_ENABLED, name).is_some())
         {
             let text = format!(
-                "the service {service}, which volumes need, is not enabled, so it does not start after a reboot"
+                "service {service} is not enabled and will not start after a reboot, but volumes depend on it"
             );
-            let hint = format!("run `systemctl enable {service}` there");
+            let hint = format!("run `systemctl enable {service}` on the node");
             warnings.push((*step, LOST_AT_BOOT.on(&node.name, text).with_hint(hint)));
         }
         let manual = manual_mounts(&facts);
@@ -153,7 +155,7 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
         HostPaths::default()
     });
     for kind in &paths.forbidden {
-        warnings.push((*first, unknown(Failure::last(format!("it may not list {kind}s")))));
+        warnings.push((*first, unknown(Failure::last(format!("it is not allowed to list {kind}s")))));
     }
 
     let mut asks = Vec::new();
@@ -170,8 +172,9 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
             if let Some(user) = paths.user_of(mount)
                 && !paths.may_be_of_pod(mount)
             {
-                let text =
-                    format!("{user} uses {mount}, which neither /etc/fstab nor a unit mounts after a reboot");
+                let text = format!(
+                    "{user} uses {mount}, which is not in /etc/fstab or a mount unit and will not survive a reboot"
+                );
                 let finding = LOST_AT_BOOT.on(&host.name, failure::printable(&text));
                 warnings.push((*step, finding.with_hint("add it to /etc/fstab")));
             }

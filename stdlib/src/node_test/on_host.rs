@@ -41,7 +41,7 @@ impl Tools {
             return without_shell("it runs Windows");
         }
         if !host.has_systemd() {
-            return without_shell("this run does not log in to nodes");
+            return without_shell("this run does not use SSH");
         }
         let said = match host.ask(Command::read(scripts::TEST_TOOLS.argv(&[])).as_root()).await {
             Ok(said) => said,
@@ -83,11 +83,10 @@ impl Tools {
     /// Returns what kup cannot test with these tools.
     pub(super) fn untested(&self) -> Vec<String> {
         if let Some(why) = self.no_shell.clone().or(self.lacks(&["awk"])) {
-            return vec![untested("the host and the network of its pods", &why)];
+            return vec![untested("the host and pod networking", &why)];
         }
-        let network =
-            self.lacks(&["bash", "nsenter", "timeout"]).map(|why| untested("the network of pods", &why));
-        let ports = self.lacks(&["ss"]).map(|why| untested("the open ports", &why));
+        let network = self.lacks(&["bash", "nsenter", "timeout"]).map(|why| untested("pod networking", &why));
+        let ports = self.lacks(&["ss"]).map(|why| untested("listening ports", &why));
         let routes = self.lacks(&["ip"]).map(|why| untested("routes", &why));
         network.into_iter().chain(ports).chain(routes).collect()
     }
@@ -134,7 +133,7 @@ pub(super) async fn read(
     let Some(mut read) = look.unless_unknown(HOST, ask(host).await)? else { return Ok(Vec::new()) };
     for (group, program) in [(MOUNT, "awk"), (PORT, "ss"), (SERVICE, "systemctl"), (ROUTE, "ip")] {
         if !read.contains_key(group) && tools.lacks(&[program]).is_none() {
-            look.cannot_read(group, &format!("`{program}` has failed"));
+            look.cannot_read(group, &format!("`{program}` failed"));
         }
     }
 
@@ -158,7 +157,7 @@ pub(super) async fn read(
     match read.remove("proxy") {
         Some(times) => look.tested(SERVICE_UPDATES, is_synced(&times, &ip_families(node))),
         None if has_proxy => {
-            look.cannot_read(SERVICE_UPDATES, "curl gets no kube-proxy metrics from port 10249")
+            look.cannot_read(SERVICE_UPDATES, "cannot read kube-proxy metrics from port 10249")
         }
         None => {}
     }

@@ -111,7 +111,7 @@ impl Verdict {
             tester.report(Tested { node: node.name.clone(), before: None, differences, untested, accepted });
         }
         let mut result = if has_pod {
-            format!("a pod runs; {} passed", count(passed, "test"))
+            format!("test pod started; {} passed", count(passed, "test"))
         } else {
             "tested without a pod".to_string()
         };
@@ -131,7 +131,7 @@ impl Verdict {
 
             let (_, name) = &loss.fact;
             let elsewhere =
-                if self.look.fails_elsewhere.contains(name) { ", also for other nodes" } else { "" };
+                if self.look.fails_elsewhere.contains(name) { ", also on other nodes" } else { "" };
             texts.push(match self.look.details.get(name) {
                 Some(detail) => format!("{} ({detail}{elsewhere})", loss.text),
                 None => loss.text.clone(),
@@ -163,7 +163,7 @@ impl Verdict {
         if culprit.as_node().is_some()
             && let Err(unnoted) = self.note_on_node(cx, node).await
         {
-            failure.add_remark(&format!("a later run will not know this: {}", unnoted.message));
+            failure.add_remark(&format!("could not record this for later runs: {}", unnoted.message));
         }
         retried(&cx.ports, || note_traffic(cx, node)).await.or_log();
         failure.blaming(culprit.lasting())

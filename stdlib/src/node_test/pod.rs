@@ -19,7 +19,7 @@ use crate::verb::*;
 /// The beginning of the name of each test pod.
 pub(crate) const PREFIX: &str = "kup-test-";
 
-pub(super) const NO_IMAGE: &str = "kup finds no pause image on the node";
+pub(super) const NO_IMAGE: &str = "no pause image was found on the node";
 
 const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 
@@ -121,7 +121,10 @@ pub(super) async fn submit(cx: &Context, pod: &Json) -> Result<Option<String>> {
         _ if is_refusal => {
             // The same words for each node let the views name all nodes together.
             let said = runtime::port::api_message(status).replace(name, "kup-test");
-            Ok(Some(format!("the API refuses the test pod: {}", said.chars().take(300).collect::<String>())))
+            Ok(Some(format!(
+                "the API server rejects the test pod: {}",
+                said.chars().take(300).collect::<String>()
+            )))
         }
         _ => Err(api::failure(WHAT, &error)),
     }
@@ -141,7 +144,7 @@ pub(super) async fn missing_right(kube: &kube::Client) -> Result<Option<String>>
         let asked = async { kube.request::<Json>(request.map_err(kube::Error::BuildRequest)?).await };
         let answer = api::unless(&[403, 404, 405], "check the permissions for the test pod", asked).await?;
         if answer.is_some_and(|answer| answer["status"]["allowed"] == false) {
-            return Ok(Some(format!("kup may not {verb} pods in kube-system")));
+            return Ok(Some(format!("kup is not allowed to {verb} pods in kube-system")));
         }
     }
     Ok(None)
@@ -171,7 +174,7 @@ pub(super) async fn launch(
 
     let name = name(cx, &node.name);
     let Some(pod) = await_start(cx, &kube, &name).await? else {
-        look.tested(POD, Err("someone has deleted the test pod".to_string()));
+        look.tested(POD, Err("the test pod was deleted".to_string()));
         return Ok(None);
     };
     if let Some(running) = running(&pod) {
@@ -230,10 +233,8 @@ pub(super) async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
     let ended = api::statuses(pod).iter().find_map(|status| status.state.as_ref()?.terminated.as_ref());
     if let Some(ended) = ended {
         let said = ended.message.as_deref().and_then(|message| message.lines().next());
-        return said.map_or_else(
-            || format!("its container ends with exit code {}", ended.exit_code),
-            str::to_string,
-        );
+        return said
+            .map_or_else(|| format!("its container exited with code {}", ended.exit_code), str::to_string);
     }
     if let Some(message) = pod.status.as_ref().and_then(|status| status.message.clone()) {
         return message;
@@ -244,7 +245,7 @@ pub(super) async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
         causes = health::last_warning(&health::events(kube, pod).await);
     }
     if causes.is_empty() {
-        "the kubelet does not start the test pod".to_string()
+        "the kubelet did not start the test pod".to_string()
     } else {
         causes.parts().join(": ")
     }

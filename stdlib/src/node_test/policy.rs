@@ -42,7 +42,7 @@ fn how_to_allow() -> String {
 /// Says why a NetworkPolicy may keep the test pod from connecting.
 pub(super) async fn egress_restriction(cx: &Context) -> Result<Option<String>> {
     let Some(policies) = selecting(cx, "Egress").await? else {
-        return Ok(Some("kup may not list the NetworkPolicies that could forbid it".to_string()));
+        return Ok(Some("kup is not allowed to list the NetworkPolicies that might block it".to_string()));
     };
     Ok(policies
         .first()
@@ -71,7 +71,7 @@ pub(super) async fn warn_if_blocked(cx: &Context, tester: &Tester, results: &Fac
     let direction = if failed == [FROM_OTHER_NODE] { "Ingress" } else { "Egress" };
     let policies = selecting(cx, direction).await.or_log().flatten().unwrap_or_default();
     let policy =
-        policies.first().map_or("a network policy, such as one of Calico or Cilium,".to_string(), title);
+        policies.first().map_or("a network policy, such as a Calico or Cilium policy,".to_string(), title);
     let text = format!(
         "network tests already fail before the first change ({}), so kup may miss a broken pod network; if {policy} blocks the test pod, {}",
         failed.join(", "),

@@ -66,13 +66,13 @@ impl Target {
                 "5" => "REFUSED",
                 _ => "an error",
             };
-            return Some(format!("{self} answers {error} for {name}"));
+            return Some(format!("{self} returned {error} for {name}"));
         }
         match (answer, self) {
             ("open", _) => None,
             ("refused", Target::Tcp(address)) if address.port() == CLOSED_PORT => None,
-            ("refused", _) => Some(format!("{self} refuses the connection")),
-            ("silent", _) => Some(format!("{self} does not answer")),
+            ("refused", _) => Some(format!("{self} refused the connection")),
+            ("silent", _) => Some(format!("{self} timed out")),
             _ => Some(format!("{self} is unreachable")),
         }
     }
@@ -111,7 +111,7 @@ pub(super) async fn from_pod(host: &Host, pid: &str, tries: &[Try]) -> Result<Re
 /// Tries targets from the network of a node.
 pub(super) async fn from_node(host: &Host, tries: &[Try]) -> Result<Results> {
     let results = tokio::time::timeout(ANSWER_LIMIT, run(host, "0", FROM_NODE, tries)).await;
-    results.map_err(|_| Failure::transient(format!("{} did not answer in time", host.name)))?
+    results.map_err(|_| Failure::transient(format!("{} did not respond in time", host.name)))?
 }
 
 async fn run(host: &Host, pid: &str, times: usize, tries: &[Try]) -> Result<Results> {
@@ -192,7 +192,9 @@ pub(super) async fn from_others(
 
     match last_failure {
         // The step must not wait for another node as if its own one were down.
-        Some(failure) => Err(Failure::last(format!("no other node could try it: {}", failure.message))),
+        Some(failure) => {
+            Err(Failure::last(format!("no other node could run the probe: {}", failure.message)))
+        }
         None => Ok(results),
     }
 }

@@ -63,7 +63,7 @@ pub(super) async fn excuse(cx: &Context, node: &Node, repository: &str, look: &L
         // A registry that wants a password, or shows a certificate, is running.
         let error = look.details.get(repository)?;
         let is_running = answer == LOGIN || error.contains("certificate") || error.contains("HTTPS client");
-        return if is_running { None } else { Some("it does not answer, and the drain may have evicted it") };
+        return if is_running { None } else { Some("it is unreachable, and the drain may have evicted it") };
     };
 
     // Without an answer of the other node, the regression stands.
@@ -125,7 +125,7 @@ pub(super) fn rank(answer: &str) -> u8 {
 fn last_cause(error: &str) -> String {
     let parts: Vec<&str> = error.trim_end_matches(['"', ' ']).split(": ").collect();
     let cause = parts[parts.len().saturating_sub(2)..].join(": ");
-    if cause.is_empty() { "no answer".to_string() } else { cause }
+    if cause.is_empty() { "no response".to_string() } else { cause }
 }
 
 #[cfg(test)]

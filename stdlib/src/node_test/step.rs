@@ -25,10 +25,10 @@ impl Action for TryNode {
 
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !TryNodeArgs::of(cx)?.tests {
-            return Ok(done("`turn_off` leaves the test out"));
+            return Ok(done("disabled by `turn_off`"));
         }
         if cx.ports.kube.is_none() || node_of(cx)?.outside_cluster {
-            return Ok(done("not a node of a cluster"));
+            return Ok(done("not a cluster node"));
         }
         if is_untouched(cx, node_of(cx)?).await? {
             return Ok(done("the run has not changed the node"));
@@ -70,7 +70,7 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     if is_worth_waiting(cx, node, &verdict.losses, history.waited).await? {
         let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
         history.waited += again;
-        let reason = Reason::from(format!("waiting for {} to pass its test", node.name))
+        let reason = Reason::from(format!("waiting for {} to pass its node test", node.name))
             .because(verdict.losses[0].text.clone());
         return Ok(pending(&handle::write(&history), reason.blaming(verdict.culprit(cx, node)), again));
     }
@@ -92,7 +92,7 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
 async fn clear_record(cx: &Context, node: &str) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     if if_available(cordon::clear_regressions(&kube, node).await)?.is_none() {
-        warn_in_step(format!("kup may not remove the outdated annotation {}", cordon::LOST));
+        warn_in_step(format!("kup is not allowed to remove the stale annotation {}", cordon::LOST));
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ async fn failure_of_cause(cx: &Context, node: &Node, verdict: Verdict, history: 
 
 fn node_of(cx: &Context) -> Result<&Node> {
     let name = args::node_of(cx)?;
-    cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("there is no node `{name}`")))
+    cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("node `{name}` not found")))
 }
 
 /// Returns whether the changes that the plan has expected have not happened, so that the node has never left service.

@@ -101,7 +101,7 @@ impl Verdict {
         if compare::has_other_mounts(&expected, &look.facts) {
             paths = recent::host_paths(cx).await?.resolved_on(&Host::named(cx, node)).await?;
             for kind in &paths.forbidden {
-                look.cannot_test(&format!("the mounts that {kind}s use"), "kup may not list them");
+                look.cannot_test(&format!("the mounts that {kind}s use"), "kup is not allowed to list them");
             }
         }
         let Comparison { mut losses, differences } = compare::compare(&expected, &look, &paths, &asked);
@@ -160,10 +160,10 @@ impl Verdict {
         for test in self.look.failed_tests() {
             let why = match (facts::get(&self.expected, TEST, test), &history.reference) {
                 (Some(OK), _) => continue,
-                (Some(_), _) => "this failed before the change too",
+                (Some(_), _) => "it was already failing before the change",
                 (None, _) if let Some(restriction) = restriction => restriction,
-                (None, Some(_)) => "this fails on other nodes too",
-                (None, None) => "this fails, and kup has nothing to compare it with",
+                (None, Some(_)) => "it fails on other nodes too",
+                (None, None) => "it fails, and there is no baseline to compare with",
             };
             old.push(look::untested(facts::subject_of(test), &format!("{why}: {}", facts::failure_of(test))));
         }
@@ -172,7 +172,7 @@ impl Verdict {
                 let why = if self.is_unchanged {
                     "it fails, and kup found no node with this role that serves it"
                 } else {
-                    "this failed before the change too"
+                    "it was already failing before the change"
                 };
                 old.push(look::untested(&format!("NodePort {port}"), why));
             }
@@ -227,7 +227,7 @@ async fn extras(cx: &Context, expected: &Facts, is_unchanged: bool) -> Result<Ex
     } else if tries_node_ports && is_unchanged {
         match &*recent::node_ports(cx).await? {
             Some(exposed) => node_ports.extend(exposed.iter().take(ports::MOST).cloned()),
-            None => warn_in_step("kup may not list Services, so it has not tested NodePorts".into()),
+            None => warn_in_step("kup is not allowed to list Services, so NodePorts were not tested".into()),
         }
     }
     Ok(Extras { repositories, node_ports })
@@ -274,7 +274,7 @@ fn note_vanished_tests(expected: &Facts, look: &mut Look) {
         if test == SERVICE_UPDATES && look.facts.contains_key(PORT) {
             look.tested(test, Err("it no longer serves its metrics".to_string()));
         } else if !is_explained {
-            look.cannot_test(facts::subject_of(test), "it could not repeat this test after the change");
+            look.cannot_test(facts::subject_of(test), "the test could not be repeated after the change");
         }
     }
 }
@@ -293,11 +293,9 @@ fn name_uncompared(baseline: &Facts, look: &mut Look) {
     for (group, subject) in GROUPS {
         match (baseline.contains_key(group), look.facts.contains_key(group)) {
             (false, true) => {
-                look.cannot_test(&format!("{subject} for regressions"), "the baseline lacks them")
+                look.cannot_test(&format!("{subject} for regressions"), "the baseline does not include them")
             }
-            (true, false) if !is_explained(group) => {
-                look.cannot_test(subject, "kup cannot read them any more")
-            }
+            (true, false) if !is_explained(group) => look.cannot_test(subject, "kup can no longer read them"),
             _ => {}
         }
     }

@@ -8,8 +8,8 @@ pub use crate::health::address::mistake;
 use crate::verb::*;
 
 /// The hint for a text that is not an address.
-pub const HOW_TO_WRITE: &str = "write it like https://shop.example/healthz; for several addresses, or one with a comma, write a \
-     list: [\"https://a.example\", \"https://b.example\"]";
+pub const HOW_TO_WRITE: &str = "use a URL such as https://shop.example/healthz; for several URLs, or one \
+     with a comma, use a list: [\"https://a.example\", \"https://b.example\"]";
 
 pub(crate) struct CheckAddresses;
 
@@ -38,7 +38,8 @@ impl Action for CheckAddresses {
             return Ok(noted(&answers.into_iter().flatten().collect::<Vec<_>>().join("; ")));
         }
         // The pods behind an address may just be starting.
-        Err(Failure::transient(failed.join("; ")).with_hint("try it on this machine: curl --include ADDRESS"))
+        Err(Failure::transient(failed.join("; "))
+            .with_hint("test it from this machine with `curl --include URL`"))
     }
 }
 

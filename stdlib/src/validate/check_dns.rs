@@ -30,7 +30,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let Some(server) = server(&kube).await? else {
         let text = format!(
-            "kube-system has no Service with the label {DNS_LABEL}, so there is no DNS server to ask"
+            "kube-system has no Service with the label {DNS_LABEL}, so there is no DNS server to query"
         );
         return Ok(text.into());
     };
@@ -51,7 +51,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Answer::NoAddress(why) => findings.refuse_text(format!("on {node}, {server} {why} for {name}")),
         }
     }
-    let hint = "look at the pods of CoreDNS, and at kube-proxy and the network plugin of the node";
+    let hint = "check the CoreDNS pods, and kube-proxy and the CNI plugin on the node";
     // CoreDNS may be restarting, or a datagram may be lost.
     let concluded = findings.conclude(format!("{name} resolves on {}", count(asked, "node")), hint);
     concluded.map_err(|failure| Failure { class: Class::Transient, ..failure })
@@ -62,7 +62,7 @@ async fn server(kube: &kube::Client) -> Result<Option<IpAddr>> {
     let kind = ApiResource::erase::<Service>(&());
     let services = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
     let of_dns = ListParams::default().labels(DNS_LABEL);
-    let services = api::list("list the Services of the cluster's DNS", &services, of_dns).await?;
+    let services = api::list("list the cluster DNS Services", &services, of_dns).await?;
     Ok(services.iter().find_map(|service| service.data["spec"]["clusterIP"].as_str()?.parse().ok()))
 }
 
@@ -100,7 +100,7 @@ async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
     }
     if !output.ok() {
         let said = failure::printable(output.stderr.lines().last().unwrap_or_default());
-        return Ok(Answer::NoAddress(format!("cannot be asked ({said})")));
+        return Ok(Answer::NoAddress(format!("cannot be queried ({said})")));
     }
     let bytes = output.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16));
     let bytes = bytes.collect::<Result<Vec<u8>, _>>().unwrap_or_default();
@@ -132,19 +132,19 @@ impl Query<'_> {
     /// Returns the first address in a response.
     fn read(&self, answer: &[u8]) -> Result<IpAddr, &'static str> {
         if answer.is_empty() {
-            return Err("does not answer");
+            return Err("timed out");
         }
         if answer.len() < HEADER || answer[..2] != dns::ID || answer[2] & 0x80 == 0 {
-            return Err("answers with something that is not DNS");
+            return Err("returned an invalid response");
         }
         match answer[3] & 0x0f {
             0 => {}
-            2 => return Err("says SERVFAIL"),
-            3 => return Err("says NXDOMAIN"),
-            5 => return Err("says REFUSED"),
-            _ => return Err("says that it cannot tell"),
+            2 => return Err("returned SERVFAIL"),
+            3 => return Err("returned NXDOMAIN"),
+            5 => return Err("returned REFUSED"),
+            _ => return Err("returned an error"),
         }
-        const SHORT: &str = "breaks off its answer";
+        const SHORT: &str = "returned a truncated response";
         let count = u16::from_be_bytes([answer[6], answer[7]]);
         let mut at = self.bytes().len();
         for _ in 0..count {
@@ -155,11 +155,11 @@ impl Query<'_> {
             if record[..2] == [0, self.kind()] {
                 let v4 = <[u8; 4]>::try_from(data).map(|ip| IpAddr::V4(Ipv4Addr::from(ip)));
                 let v6 = <[u8; 16]>::try_from(data).map(|ip| IpAddr::V6(Ipv6Addr::from(ip)));
-                return v4.or(v6).map_err(|_| "answers with something that is not an address");
+                return v4.or(v6).map_err(|_| "returned an invalid address");
             }
             at += 10 + length;
         }
-        Err("has no address")
+        Err("returned no address")
     }
 }
 
@@ -235,17 +235,17 @@ mod tests {
     #[tokio::test]
     async fn reports_each_kind_of_failure() {
         for (code, stdout, stderr, wanted) in [
-            (0, String::new(), "", "does not answer"),
-            (0, told(3, &[]), "", "says NXDOMAIN"),
-            (0, told(2, &[]), "", "says SERVFAIL"),
-            (0, told(0, &[]), "", "has no address"),
-            (0, told(0, &[&ADDRESS[..9]]), "", "breaks off its answer"),
-            (0, " 48 54 54 50\n".to_string(), "", "answers with something that is not DNS"),
+            (0, String::new(), "", "timed out"),
+            (0, told(3, &[]), "", "returned NXDOMAIN"),
+            (0, told(2, &[]), "", "returned SERVFAIL"),
+            (0, told(0, &[]), "", "returned no address"),
+            (0, told(0, &[&ADDRESS[..9]]), "", "returned a truncated response"),
+            (0, " 48 54 54 50\n".to_string(), "", "returned an invalid response"),
             (
                 1,
                 String::new(),
                 "bash: connect: Network is unreachable\n",
-                "cannot be asked (bash: connect: Network is unreachable)",
+                "cannot be queried (bash: connect: Network is unreachable)",
             ),
         ] {
             let said = check("cluster.local", code, &stdout, stderr).await.unwrap_err();
@@ -254,7 +254,7 @@ mod tests {
         let without = check("cluster.local", 127, "", "sh: bash: not found").await.unwrap();
         assert!(without.ends_with("on 0 nodes; note: n1 has no bash, which this test needs"), "{without}");
         let none = super::check(&Fixture::default().step(&[])).await.unwrap();
-        assert!(none.ends_with("so there is no DNS server to ask"), "{none}");
+        assert!(none.ends_with("so there is no DNS server to query"), "{none}");
     }
 
     #[test]

@@ -48,9 +48,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     let mut findings = since(cx, start).await;
     if start < timestamp(now.saturating_sub(KEPT)) {
-        findings.note("by default, the API keeps an event for one hour only".to_string());
+        findings.note("by default, the API server keeps events for only one hour".to_string());
     }
-    findings.conclude(format!("looked for new Warning events since {start}"), "")
+    findings.conclude(format!("checked for new Warning events since {start}"), "")
 }
 
 /// Returns a warning for each reason of the events that first occurred after a time, and notes about those that need no action.
@@ -92,7 +92,7 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     }
     if !solved.is_empty() {
         findings.note(format!(
-            "new events of pods that have recovered or are gone: {}",
+            "new events for pods that have since recovered or been deleted: {}",
             Vec::from_iter(solved).join(", ")
         ));
     }
@@ -103,12 +103,12 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
         if USUAL.contains(&reason.as_str()) {
             usual.push(format!("{reason} ({})", first_of(&objects, 1)));
         } else {
-            let text = format!("new event {reason} of {}: {message}", first_of(&objects, MOST_NAMED));
+            let text = format!("new {reason} event for {}: {message}", first_of(&objects, MOST_NAMED));
             findings.warn(nameless(text).with_hint(LOOK));
         }
     }
     if !usual.is_empty() {
-        findings.note(format!("new events that are usual during an upgrade: {}", usual.join(", ")));
+        findings.note(format!("new events that are expected during an upgrade: {}", usual.join(", ")));
     }
     findings
 }
@@ -222,8 +222,8 @@ mod tests {
         assert_eq!(
             text.await,
             format!(
-                "; note: new events of pods that have recovered or are gone: FailedMount; \
-                 note: new events that are usual during an upgrade: Unhealthy (Pod shop/db-0); \
+                "; note: new events for pods that have since recovered or been deleted: FailedMount; \
+                 note: new events that are expected during an upgrade: Unhealthy (Pod shop/db-0); \
                  warning: new event BackOff of Pod shop/web-1, Pod shop/web-2: it failed. To do: {LOOK}"
             )
         );

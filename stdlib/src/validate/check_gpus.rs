@@ -35,8 +35,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let problem = match driver(node) {
             Ok(Some(why)) => Some(why),
             Err(failure) => Some(failure.message),
-            Ok(None) if now < wanted => Some(format!("{name} offers {now} of {}", count(wanted, "GPU"))),
-            Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs in it and offers none")),
+            Ok(None) if now < wanted => Some(format!("{name} advertises {now} of {}", count(wanted, "GPU"))),
+            Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs but advertises none")),
         };
         if problem.is_some() {
             culprit.get_or_insert_with(|| Box::new(Culprit::node(name)));
@@ -52,9 +52,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.against.extend(sick.iter().map(Reason::to_string));
     // The message ends with the causes of the last pod.
     let causes = Some(sick.last().map(|why| why.causes().into()).unwrap_or_default());
-    let hint = "look at the device plugin or the GPU operator on that node, and at `nvidia-smi` there";
+    let hint = "check the device plugin or GPU operator, and `nvidia-smi` on that node";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
-    let concluded = findings.conclude(format!("nodes offer {}", count(offered, "GPU")), hint);
+    let concluded = findings.conclude(format!("nodes advertise {}", count(offered, "GPU")), hint);
     concluded.map_err(|failure| Failure { class: Class::Transient, causes, culprit, ..failure })
 }
 
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(check(&node("4", "4", true), 4).await, "nodes offer 4 GPUs");
         assert_eq!(check(&node("4", "3", true), 3).await, "no: n1 offers 3 of 4 GPUs");
         assert_eq!(check(&node("0", "0", false), 4).await, "no: n1 offers 0 of 4 GPUs");
-        assert_eq!(check(&node("0", "0", true), 0).await, "no: n1 has GPUs in it and offers none");
+        assert_eq!(check(&node("0", "0", true), 0).await, "no: n1 has GPUs but advertises none");
         assert_eq!(check(&node("0", "0", false), 0).await, "no node has a GPU");
     }
 

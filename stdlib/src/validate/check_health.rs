@@ -10,7 +10,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
         Some(finding) => Err(failure_of(&finding, Failure::transient)
-            .with_hint("repair this, and then check again; other problems can result from this one")),
+            .with_hint("fix this first, then check again; it may be the cause of other problems")),
     }
 }
 

@@ -28,13 +28,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let has_minor = version.parse::<Version>().is_ok_and(|version| version.minor() == target.minor());
         if is_eks && has_minor { None } else { other(what, version, &target) }
     };
-    let kubelet = |node: &&LiveNode| other(&format!("kubelet of {}", node.name), &node.kubelet_version);
+    let kubelet = |node: &&LiveNode| other(&format!("kubelet on {}", node.name), &node.kubelet_version);
     let mut others: Vec<String> = nodes.iter().filter_map(kubelet).collect();
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
     others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default())));
     if cx.inventory.hides_control_plane() {
-        let shown = api::call("read the API's version", kube.apiserver_version()).await?;
-        others.extend(other("the API", &shown.git_version));
+        let shown = api::call("read the API server version", kube.apiserver_version()).await?;
+        others.extend(other("the API server", &shown.git_version));
     }
     if !others.is_empty() {
         // If no worker has the version, no single node is at fault.
@@ -45,14 +45,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Some(node) if has_good_worker => Culprit::node(&node.name),
             Some(_) | None => Culprit::cluster(),
         };
-        return Err(Failure::last(format!("not {target}: {}", others.join(", ")))
+        return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
             .blaming(culprit.lasting())
             .with_hint("`kup plan` shows what is left to do"));
     }
     let nodes = count(nodes.len(), "node");
-    let mut text = format!("{nodes} and the control plane are {target}");
+    let mut text = format!("{nodes} and the control plane run {target}");
     if !left_out.is_empty() {
-        text += &format!("; left out: {}", left_out.join(", "));
+        text += &format!("; excluded: {}", left_out.join(", "));
     }
     Ok(Note::from(text).with_warnings(installer::reminder(&cx.inventory, &target)))
 }
@@ -118,7 +118,7 @@ mod tests {
             match check(&cx).await {
                 Ok(said) => {
                     assert!(is_excluded);
-                    assert_eq!(said, "1 node and the control plane are v1.34.4; left out: win1");
+                    assert_eq!(said, "1 node and the control plane are v1.34.4; excluded: win1");
                 }
                 Err(failure) => assert!(!is_excluded, "{failure:?}"),
             }

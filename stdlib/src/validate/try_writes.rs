@@ -66,8 +66,8 @@ async fn write(maps: &Api<ConfigMap>, name: &str, run: &str) -> Result<()> {
     if read.data == Some(data) {
         return Ok(());
     }
-    Err(Failure::last(format!("the ConfigMap {name} does not hold what was written into it"))
-        .with_hint("look for an admission webhook that changes ConfigMaps"))
+    Err(Failure::last(format!("the ConfigMap {name} does not contain the data that kup wrote"))
+        .with_hint("check for an admission webhook that mutates ConfigMaps"))
 }
 
 /// Deletes the ConfigMap, if it exists.
@@ -76,7 +76,7 @@ async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<()> {
     api::find(&what, maps.delete(name, &DeleteParams::default())).await?;
     match api::find(&what, maps.get(name)).await? {
         None => Ok(()),
-        Some(_) => Err(Failure::transient(format!("the ConfigMap {name} was deleted and is still there"))),
+        Some(_) => Err(Failure::transient(format!("the ConfigMap {name} still exists after its deletion"))),
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
         // The stored data differs from the written data, for example because of a webhook.
         fixture.cluster.put(&path, json!({ "metadata": { "name": path.rsplit('/').next(), "namespace": "default" }, "data": { "run": "other" } }));
         let failure = perform(&TryWrites, &cx).await.unwrap_err();
-        assert!(failure.message.ends_with("does not hold what was written into it"), "{failure:?}");
+        assert!(failure.message.ends_with("does not contain the data that kup wrote"), "{failure:?}");
         assert!(fixture.cluster.get(&path).is_null());
     }
 }

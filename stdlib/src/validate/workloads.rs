@@ -48,10 +48,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const CONFIRMATION: Duration = Duration::from_secs(2);
 
 /// The state that `wait workloads` waits for.
-const AS_BEFORE: &str = "as many pods are ready as before";
+const AS_BEFORE: &str = "workloads back at their baseline";
 
 const NO_BASELINE: &str =
-    "the numbers of `note workloads` are not on this machine, so kup expects all pods to be ready";
+    "the baseline from `note workloads` is not on this machine, so kup expects all pods to be ready";
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -133,7 +133,7 @@ impl Action for NoteWorkloads {
             return SaveWorkloads.check(cx).await;
         }
         if Watch::of(cx).is_some_and(|watch| watch.baseline(&folder_as_written(cx, "into")).is_some()) {
-            return Ok(done("the journal has the numbers"));
+            return Ok(done("the baseline is in the journal"));
         }
         Ok(needs("", ""))
     }
@@ -154,12 +154,12 @@ impl Action for SaveWorkloads {
 
     async fn check(&self, cx: &Context) -> Result<Check> {
         if !has_folder(cx, "into") {
-            return Ok(done("no folder is named for it"));
+            return Ok(done("no directory is set"));
         }
         let into = file_of_run(cx, "into")?;
         let path = into.display().to_string();
         if Host::here(cx).read(&path).await?.is_some() {
-            return Ok(done(format!("{path} is written")));
+            return Ok(done(format!("{path} already exists")));
         }
         must_outlive_pod(cx, &into).await?;
         Ok(needs("", path))
@@ -174,7 +174,7 @@ impl Action for SaveWorkloads {
 
         let saved = note(cx).await?;
         let text = serde_json::to_string_pretty(&saved);
-        let text = text.map_err(|error| Failure::last(format!("cannot write what was seen: {error}")))?;
+        let text = text.map_err(|error| Failure::last(format!("cannot write the baseline: {error}")))?;
         here.write(&path.display().to_string(), &format!("{text}\n"), 0o600).await?;
         Ok(Progress::Done(saved.result(path.display().to_string())))
     }
@@ -245,7 +245,7 @@ impl Action for WaitWorkloads {
         match steady(passes, worse, AS_BEFORE, &summary, again) {
             Progress::Done(_) => {
                 let summary =
-                    if warnings.is_empty() { summary } else { "some workloads lack pods".to_string() };
+                    if warnings.is_empty() { summary } else { "some workloads are degraded".to_string() };
                 let note = check_events::since(cx, time(&before.at)?).await.conclude(summary, "")?;
                 let unknown = (!is_known).then(|| NO_BASELINE.to_string());
                 Ok(Progress::Noted(note.with_warnings(unknown.into_iter().chain(warnings))))
@@ -310,7 +310,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
             now.iter().filter(|row| row.ready < row.wanted).map(Workload::text).collect();
         return Ok(match unready.as_slice() {
             [] => format!("all pods of {} are ready", count(now.len(), "workload")),
-            some => format!("{}; it is unknown whether this was so before", join_first(some)),
+            some => format!("{}; there is no baseline to compare with", join_first(some)),
         });
     };
     let (Findings { against, notes, .. }, _) = compare(&before, &now, cx.inventory.excluded.len());
@@ -319,7 +319,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     }
     // The pods may just be starting.
     let failure = Failure::transient(join_first(&against)).with_output(against.join("\n"));
-    Err(failure.with_hint("look at their pods: kubectl describe"))
+    Err(failure.with_hint("check their pods with `kubectl describe`"))
 }
 
 /// Joins the first texts, and adds how many more there are.
@@ -339,7 +339,7 @@ fn cordoned(inventory: &Inventory) -> String {
 }
 
 fn summary(before: &Baseline, notes: Vec<String>) -> String {
-    let text = format!("as many pods of {} are ready as before", count(before.workloads.len(), "workload"));
+    let text = format!("{} as healthy as before", count(before.workloads.len(), "workload"));
     if notes.is_empty() { text } else { format!("{text}; note: {}", join_first(&notes)) }
 }
 
@@ -360,12 +360,12 @@ pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp> {
 }
 
 fn time(at: &str) -> Result<Timestamp> {
-    at.parse().map_err(|_| Failure::last("`at` in the file of the workloads is not a time"))
+    at.parse().map_err(|_| Failure::last("`at` in the baseline file is not a timestamp"))
 }
 
 async fn read(cx: &Context, path: &Path) -> Result<Saved> {
     find(cx, path).await?.ok_or_else(|| {
-        Failure::last(format!("there is no {}", path.display()))
+        Failure::last(format!("{} does not exist", path.display()))
             .with_hint("it is written by `note workloads` in this run, or by `save workloads` in another one")
     })
 }
@@ -373,11 +373,12 @@ async fn read(cx: &Context, path: &Path) -> Result<Saved> {
 async fn find(cx: &Context, path: &Path) -> Result<Option<Saved>> {
     let shown = path.display().to_string();
     let Some(text) = Host::here(cx).read(&shown).await? else { return Ok(None) };
-    let saved: Saved = serde_json::from_str(&text)
-        .map_err(|error| Failure::last(format!("{shown} is not what `save workloads` writes: {error}")))?;
+    let saved: Saved = serde_json::from_str(&text).map_err(|error| {
+        Failure::last(format!("{shown} is not a baseline file from `save workloads`: {error}"))
+    })?;
     if saved.cluster != cx.inventory.cluster {
-        return Err(Failure::last(format!("{shown} is of another cluster"))
-            .with_hint("name the file of this one, or another kubeconfig"));
+        return Err(Failure::last(format!("{shown} belongs to a different cluster"))
+            .with_hint("use this cluster's file, or a different kubeconfig"));
     }
     Ok(Some(saved))
 }
@@ -400,7 +401,7 @@ async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str, optional: &[&s
     let mut all = Vec::new();
     if !api::pages_unless(tolerated, &what, &objects, ListParams::default(), |one: K| all.push(one)).await? {
         warn_in_step(format!(
-            "kup may not {what}, so it does not wait for them; apply the output of `kup rbac` again"
+            "kup is not allowed to {what}, so it does not wait for them; reapply the output of `kup rbac`"
         ));
     }
     Ok(all)
@@ -439,15 +440,15 @@ fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Find
         let count = row.count();
         match gone.remove(&row.key()) {
             Some(was) if count.ready + missing(row) < count.wanted.min(was.ready) => {
-                findings.refuse_text(format!("{}, {} of {} before", row.text(), was.ready, was.wanted));
+                findings.refuse_text(format!("{} (was {} of {})", row.text(), was.ready, was.wanted));
                 first = first.or(Some(row));
             }
             Some(_) if row.ready < row.wanted => findings.note(row.text()),
-            None if row.ready < row.wanted => findings.note(format!("{}, and it is new", row.text())),
+            None if row.ready < row.wanted => findings.note(format!("{} (new workload)", row.text())),
             Some(_) | None => {}
         }
     }
-    gone.keys().for_each(|name| findings.note(format!("{} is gone", title(name))));
+    gone.keys().for_each(|name| findings.note(format!("{} was deleted", title(name))));
     (findings, first)
 }
 
@@ -517,13 +518,10 @@ mod tests {
         let fixture = Fixture::default();
         web(&fixture, 3, 2);
         let said = super::check(&fixture.step(&[("before", Value::None)])).await.unwrap();
-        assert_eq!(
-            said,
-            "Deployment shop/web: 2 of 3 pods are ready; it is unknown whether this was so before"
-        );
+        assert_eq!(said, "Deployment shop/web: 2 of 3 pods are ready; there is no baseline to compare with");
         assert_eq!(check(&fixture).await, format!("no: there is no {FILE}"));
         let other = Fixture::default().file(FILE, r#"{"cluster":"other","run":"r1","at":"","workloads":[]}"#);
-        assert_eq!(check(&other).await, format!("no: {FILE} is of another cluster"));
+        assert_eq!(check(&other).await, format!("no: {FILE} belongs to a different cluster"));
     }
 
     #[tokio::test]

@@ -33,7 +33,7 @@ pub(super) fn compare(before: &BTreeMap<String, String>, now: &[Json], round: &m
         }
 
         let reason = condition["reason"].as_str().unwrap_or("no reason given");
-        let text = format!("API {name} is not available ({reason})");
+        let text = format!("APIService {name} is unavailable ({reason})");
         let namespace = service["spec"]["service"]["namespace"].as_str().unwrap_or_default();
         let has_no_backend = matches!(reason, "MissingEndpoints" | "EndpointsNotFound" | "ServiceNotFound");
         if has_no_backend && round.excused_namespaces.contains(namespace) {

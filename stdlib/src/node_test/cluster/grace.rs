@@ -123,7 +123,7 @@ pub(super) async fn compare(
                 } else {
                     "its update strategy is OnDelete"
                 };
-                warnings.push(format!("{name} is not fully tested, because {why}; run std/validate when all its pods are updated"));
+                warnings.push(format!("{name} was not fully tested because {why}; run std/validate when all its pods are updated"));
             }
             return Ok(Round { warnings, ..round });
         }
@@ -149,7 +149,7 @@ pub(super) async fn compare(
         }
 
         let cause = format!("{}{}", first.finding.text, and_more(round.regressions.len()));
-        waiting(Reason::from("the cluster does not work as before yet").because(outcome::shown(cx, &cause)));
+        waiting(Reason::from("waiting for the cluster to recover").because(outcome::shown(cx, &cause)));
         clock.sleep(usual_pause).await;
     }
 }

@@ -198,7 +198,10 @@ impl Tester {
     async fn remember(&self, cx: &Context, regressions: &[Regression]) {
         let findings = Vec::from_iter(regressions.iter().map(|regression| regression.finding.clone()));
         if let Err(failure) = self.save_regressions(cx, &findings).await {
-            self.warn(cx, vec![format!("a new run will not know of this regression: {}", failure.message)]);
+            self.warn(
+                cx,
+                vec![format!("could not record this regression for later runs: {}", failure.message)],
+            );
         }
     }
 
@@ -287,5 +290,5 @@ fn downgrades_server(inventory: &Inventory, step: &Step) -> bool {
 
 /// Says what the checkpoints cannot test. `gap` includes the reason.
 fn untested(gap: &str) -> String {
-    format!("cluster checkpoints have not tested {gap}")
+    format!("cluster checkpoints did not test {gap}")
 }

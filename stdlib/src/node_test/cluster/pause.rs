@@ -12,10 +12,9 @@ use crate::verb::*;
 /// How many regressions, steps or nodes a message names.
 const MOST_NAMED: usize = 3;
 
-const WAY_OUT: &str =
-    "to continue without comparing the cluster, add `checkpoints` to the setting `turn_off`";
+const WAY_OUT: &str = "to continue without cluster checkpoints, add `checkpoints` to the `turn_off` setting";
 
-pub(super) const NO_RETURN: &str = "evicted pods would not come back";
+pub(super) const NO_RETURN: &str = "evicted pods would not be rescheduled";
 
 /// Returns the failure that pauses the run at a step.
 pub(super) fn failure(
@@ -46,12 +45,12 @@ pub(super) fn failure(
     let mut hints = Vec::from_iter(named.iter().map(|finding| finding.hint.clone()));
     if let Some(addon) = notes.addons.last().filter(|_| !notes.inherited) {
         let addon = plan.step(*addon).short_text();
-        hints.insert(0, format!("`{addon}` is the likely cause: undo it first, and then correct it").into());
+        hints.insert(0, format!("`{addon}` is the likely cause: undo it first, then fix it").into());
     } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
         hints.push("if the new manifest or chart is the cause, apply the previous one".into());
     }
 
-    let failure = Failure::last(format!("the cluster has regressed {}: {problems}", when(plan, notes, step)));
+    let failure = Failure::last(format!("the cluster regressed {}: {problems}", when(plan, notes, step)));
     Failure { findings, pauses: true, is_regression: true, ..failure.with_hint(Advice::join(&hints)) }
         .blaming(culprit.lasting())
 }

@@ -13,8 +13,9 @@ use crate::node_test::Tester;
 use crate::node_test::facts::{self, OK};
 use crate::verb::*;
 
-const NO_WORKLOADS: &str = "workloads, because kup may not list Deployments, StatefulSets and DaemonSets";
-const NO_API_SERVICES: &str = "aggregated APIs, because kup may not list APIServices";
+const NO_WORKLOADS: &str =
+    "workloads, because kup is not allowed to list Deployments, StatefulSets and DaemonSets";
+const NO_API_SERVICES: &str = "aggregated APIs, because kup is not allowed to list APIServices";
 
 /// The result of one comparison.
 #[derive(Default)]

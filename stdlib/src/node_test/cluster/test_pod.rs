@@ -61,7 +61,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
     }
     for (test, result) in results.get(TEST).into_iter().flatten() {
         if result != OK && tester.turns.is_empty() {
-            gaps.push(look::untested(subject_of(test), "this failed before the run"));
+            gaps.push(look::untested(subject_of(test), "it was already failing before the run"));
         }
     }
     Ok((results, gaps.iter().map(|gap| untested(gap)).collect()))
@@ -179,7 +179,7 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     match &tools.error {
         Some(error) => look.cannot_read(API, error),
         None if tools.enters_pods() => {}
-        None => look.cannot_test("Services and DNS", "kup needs a login, bash and nsenter on a node"),
+        None => look.cannot_test("Services and DNS", "kup needs SSH access to a node with bash and nsenter"),
     }
     let (Some(image), None) = (image, &missing_right) else {
         look.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));
@@ -228,7 +228,7 @@ async fn try_pod(cx: &Context, node: &Node, manifest: Json, tools: &Tools, look:
 
     let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
     let Some(found) = pod::await_start(cx, &kube, name).await? else {
-        look.cannot_read(POD, "someone has deleted the test pod");
+        look.cannot_read(POD, "the test pod was deleted");
         return Ok(());
     };
     if api::node_name(&found).is_none() && !is_unschedulable(&found) {

@@ -75,7 +75,7 @@ pub(super) async fn inherit(
     if record.playbook != plan.title && !is_upgrade(plan) {
         let names = Vec::from_iter(lost.values().flat_map(|group| group.keys().cloned()));
         warnings
-            .push(format!("this run began with the regressions of an earlier one: {}", first_of(&names, 3)));
+            .push(format!("regressions from an earlier run are still unresolved: {}", first_of(&names, 3)));
         return Ok(false);
     }
     facts::add(baseline, lost);

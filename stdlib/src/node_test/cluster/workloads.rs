@@ -199,7 +199,7 @@ pub(super) async fn compare(
 
         let wanted = workload.count.wanted;
         let mut reason =
-            Reason::from(format!("{}: {ready} of {wanted} pods are ready, {needed} before", title(name)));
+            Reason::from(format!("{}: {ready} of {wanted} pods are ready (was {needed})", title(name)));
         if let Some(refusal) = &workload.refusal {
             reason = reason.because(format!("FailedCreate: {refusal}"));
         } else if round.regressions.len() < MOST_EXPLAINED {
@@ -239,7 +239,7 @@ fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads
         }
 
         let text =
-            format!("{} matches no node, and had {} before", title(name), count(before.count.ready, "pod"));
+            format!("{} matches no nodes, but had {} before", title(name), count(before.count.ready, "pod"));
         let finding =
             NOT_RECOVERED.at(name, text).with_hint("check its nodeSelector, affinity and tolerations");
         round.regressions.push(Regression { fact: (WORKLOAD, name.clone()), finding });
