@@ -59,7 +59,7 @@ pub(crate) async fn dry_run(action: &impl Action, cx: &Context) -> Result<Note> 
         Check::Needs { current, desired, .. } if current.is_empty() => {
             format!("can be applied: {desired}").into()
         }
-        Check::Needs { current, desired, .. } => format!("can go from {current} to {desired}").into(),
+        Check::Needs { current, desired, .. } => format!("can be changed from {current} to {desired}").into(),
     })
 }
 

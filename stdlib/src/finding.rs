@@ -56,7 +56,7 @@ kinds! {
     /// A node is not Ready or is under pressure.
     NODE_NOT_READY: "node-not-ready", Node;
     /// The running version cannot be upgraded to the target, or the version skew between components would be too large.
-    VERSION_SKEW: "version-skew", Cluster, never "Kubernetes does not support it, and kubeadm refuses it";
+    VERSION_SKEW: "version-skew", Cluster, never "Kubernetes does not support it, and kubeadm rejects it";
     /// The target is a release candidate.
     PRE_RELEASE: "pre-release", Cluster;
     /// A kubelet is newer than the apiserver on the same node, or than all apiservers.
@@ -68,7 +68,7 @@ kinds! {
     /// The API servers have a list of etcd members that is not true.
     ETCD_SERVERS: "etcd-servers", Cluster;
     /// etcd has an alarm or an unhealthy member.
-    ETCD_BROKEN: "etcd-broken", Cluster, never "if another member stops, etcd can lose its quorum";
+    ETCD_BROKEN: "etcd-broken", Cluster, never "if another member stops, etcd can lose quorum";
     /// A release of etcd can lose data, or cannot be upgraded safely to the next one.
     ETCD_RELEASE: "etcd-release", Cluster;
     /// The kubeconfig points to a different cluster than the one that the provider's command would upgrade.
@@ -80,13 +80,13 @@ kinds! {
     /// Nodes of a managed cluster still have the old version after its upgrade.
     OLD_NODES: "old-nodes", Cluster;
     /// The repository of a node does not have the packages.
-    NO_PACKAGES: "no-packages", Node, never "the node cannot be upgraded without them";
+    NO_PACKAGES: "no-packages", Node, never "the node cannot be upgraded without the packages";
     /// The repository of a node cannot be read.
     PACKAGES_UNKNOWN: "packages-unknown", Node;
     /// The kubelet of a node was not installed from a package.
-    UNPACKAGED_KUBELET: "unpackaged-kubelet", Node, never "a package would put a second kubelet beside the one that runs";
+    UNPACKAGED_KUBELET: "unpackaged-kubelet", Node, never "a package would install a second kubelet next to the running one";
     /// The signing key of a repository has expired.
-    EXPIRED_KEY: "expired-key", Node, never "the package manager refuses packages with an expired key";
+    EXPIRED_KEY: "expired-key", Node, never "the package manager rejects packages signed with an expired key";
     /// A release has known serious bugs.
     BAD_RELEASE: "bad-release", Object;
     /// A disk of a node is nearly full.
@@ -138,7 +138,7 @@ kinds! {
     /// A folder of patches for kubeadm is missing on a node, or differs between nodes.
     PATCHES: "patches", Node;
     /// A control plane node lacks a file that kubeadm needs for an external etcd.
-    ETCD_FILES: "etcd-files", Node, never "the apiserver would not start without it";
+    ETCD_FILES: "etcd-files", Node, never "the API server would not start without the file";
     /// A client or a manifest uses an API that the target does not serve.
     REMOVED_API: "removed-api", Object;
     /// The metrics of an apiserver do not show which APIs are in use.

@@ -237,8 +237,8 @@ async fn a_run_continues_without_a_permission_and_shows_the_gap() {
     assert_eq!(trial.begin().await, Outcome::Done);
     trial.status_has(&[
         "kup did not wait for volumes to detach",
-        "kup may not read the Cluster Autoscaler status",
-        "kup may not list the API groups",
+        "kup is not allowed to read the Cluster Autoscaler status",
+        "kup is not allowed to list the API groups",
     ]);
 }
 

@@ -118,7 +118,7 @@ async fn without_a_pod_the_run_says_so_and_still_compares_the_host() {
 
     trial.status_has(&[
         "On w1, w2, kup has not tested pods and their network, because the API refuses the test pod",
-        "kup may not read CSINodes",
+        "kup is not allowed to read CSINodes",
         "/var/lib/containerd is not mounted",
     ]);
 }

@@ -48,7 +48,7 @@ async fn without_the_new_rights_a_run_still_keeps_the_last_pod() {
     assert_eq!(trial.begin().await, Outcome::Done);
     assert_eq!(trial.availability.stopped(), [""; 0]);
     for warning in [
-        "kup may not watch pods",
+        "kup is not allowed to watch pods",
         "kup lacks the right `list statefulsets.apps`",
         "kup lacks the right `list services`",
     ] {
@@ -75,7 +75,7 @@ async fn an_api_server_that_refuses_requests_after_its_start_does_not_end_the_wa
     assert_eq!(trial.begin().await, Outcome::Done);
     assert_eq!(*lock(&refusals), 3);
     assert_eq!(trial.availability.stopped(), [""; 0]);
-    assert!(!trial.journal().contains("kup may not"));
+    assert!(!trial.journal().contains("kup is not allowed to"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -168,7 +168,7 @@ async fn an_eks_upgrade_warns_with_the_role_of_0_5() {
     for warning in
         ["CRDs", "certificate requests", "StatefulSets, so this check", "Deployments, so it does not wait"]
     {
-        assert!(trial.journal().contains(&format!("kup may not list the {warning}")), "{warning}");
+        assert!(trial.journal().contains(&format!("kup is not allowed to list the {warning}")), "{warning}");
     }
 }
 

@@ -77,8 +77,8 @@ impl Action for ApplyManifest {
         }
         if titles.is_empty() {
             return Ok(done(match all.len() {
-                1 => format!("{} is as the file says", all[0].name.title()),
-                many => format!("{many} objects are as the file says"),
+                1 => format!("{} matches the manifest", all[0].name.title()),
+                many => format!("{many} objects match the manifest"),
             }));
         }
         let [made, changed, secrets] = [made, changed, secrets].map(Value::List);
@@ -118,7 +118,7 @@ impl Action for ApplyManifest {
         if definitions.is_empty() {
             return send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None));
         }
-        Ok(pending(&Value::None, "checking the definitions", Duration::ZERO))
+        Ok(pending(&Value::None, "checking the CRDs", Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -145,7 +145,7 @@ impl Action for ApplyManifest {
         for (mut name, one) in objects_to_restore(before) {
             let Ok(patch) = serde_json::from_str::<Json>(read_text(one.get("patch"))) else { continue };
             let Some(client) = lookup.api_of(&mut name).await? else { continue };
-            let what = format!("put {} back", name.title());
+            let what = format!("restore {}", name.title());
             api::find(&what, client.patch(&name.name, &PatchParams::apply(UNDO), &Patch::Merge(&patch)))
                 .await?;
         }
@@ -160,8 +160,8 @@ impl Action for ApplyManifest {
         if kept.is_empty() {
             return Ok(());
         }
-        Err(Failure::last(format!("{} keeps the contents of the file", kept.join(", ")))
-            .with_hint("the journal does not store the previous contents of a Secret: restore them by hand"))
+        Err(Failure::last(format!("cannot restore {}", kept.join(", ")))
+            .with_hint("the journal does not store the previous contents of Secrets; restore them manually"))
     }
 }
 
@@ -310,7 +310,7 @@ impl<'o> Applier<'o> {
                 return Ok(Some(live));
             }
         }
-        Err(Failure::transient(format!("cannot {what}: it changes all the time")))
+        Err(Failure::transient(format!("cannot {what}: another client keeps changing it")))
     }
 
     async fn apply(&self, body: &Json, params: PatchParams) -> Result<DynamicObject> {
@@ -344,8 +344,8 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
     }
     let title = name.title();
     let fields = fields.join(", ");
-    let message = format!("other managers own fields of {title} and set them to other values: {fields}");
-    let hint = "remove these fields from the file to leave them to the other manager, or give the step `conflicts=take` to set them from the file";
+    let message = format!("fields of {title} conflict with other field managers: {fields}");
+    let hint = "remove these fields from the manifest, or set `conflicts=take` on the step to overwrite them";
     Some(
         Failure::last(message).with_hint(Advice::with_remedies(hint, vec![Remedy::set("conflicts", "take")])),
     )
@@ -357,7 +357,7 @@ async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Op
     let Some(client) = lookup.api_of(&mut name).await? else { return Err(unknown(&name)) };
     let title = name.title();
     let live = match read(&client, &name).await {
-        Ok(live) => live.ok_or_else(|| Failure::transient(format!("{title} is gone")))?,
+        Ok(live) => live.ok_or_else(|| Failure::transient(format!("{title} no longer exists")))?,
         // The API may be unavailable for a moment, so this is not a failure.
         Err(failure) => return Ok(Some(failure.message)),
     };
@@ -366,7 +366,7 @@ async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Op
         |kind: &str, status: &str| conditions.iter().find(|c| c["type"] == kind && c["status"] == status);
     if let Some(refused) = is("NamesAccepted", "False") {
         let why = refused["message"].as_str().unwrap_or_default();
-        return Err(Failure::last(format!("{title} cannot have its names: {why}")));
+        return Err(Failure::last(format!("the names of {title} were not accepted: {why}")));
     }
     Ok(is("Established", "True").is_none().then(|| format!("{title} is not established yet")))
 }
@@ -376,7 +376,9 @@ async fn remove(client: &Api<DynamicObject>, name: &ObjectName) -> Result<()> {
     let title = name.title();
     let Some(live) = read(client, name).await? else { return Ok(()) };
     if !ownership::managers(&live).iter().any(|m| m.manager.as_deref() == Some(MANAGER)) {
-        return Err(Failure::last(format!("{title} was created by another client in the meantime: left")));
+        return Err(Failure::last(format!(
+            "{title} was created by another client, so kup did not delete it"
+        )));
     }
     let preconditions = Preconditions { uid: live.metadata.uid.clone(), resource_version: None };
     let params = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::background() };

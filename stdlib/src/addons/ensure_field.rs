@@ -79,8 +79,9 @@ impl Action for Ensure {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let old: Json = serde_json::from_str(read_text(Some(before)))
-            .map_err(|error| Failure::last(format!("the journal has no old value: {error}")))?;
+        let old: Json = serde_json::from_str(read_text(Some(before))).map_err(|error| {
+            Failure::last(format!("cannot read the previous value from the journal: {error}"))
+        })?;
         let path = self.path(cx)?;
         let target = Target::of(cx, *self).await?;
         let Some(object) = target.read().await? else { return Ok(()) };
@@ -175,13 +176,13 @@ impl Target {
         let (kind, name) = match (written, args::node(cx, "node")) {
             (None, Some(node)) => ("Node", node),
             _ => written.and_then(|text| text.split_once('/')).filter(|(_, name)| is_name(name)).ok_or_else(|| {
-                let hint = "write for example `of=\"Deployment/web\" namespace=\"shop\"`; in an `each`, the default is its node";
-                Failure::last("the step names no object").with_hint(hint).for_certain()
+                let hint = "specify one, such as `of=\"Deployment/web\" namespace=\"shop\"`; in an `each`, the default is its node";
+                Failure::last("the step does not specify an object").with_hint(hint).for_certain()
             })?,
         };
         if verb == Ensure::Field && kind.eq_ignore_ascii_case("Secret") {
-            let text = "the plan and the journal would show the value of a Secret";
-            return Err(Failure::last(text).with_hint("use `apply manifest` for it").for_certain());
+            let text = "the plan and the journal would expose the Secret's value";
+            return Err(Failure::last(text).with_hint("use `apply manifest` for Secrets").for_certain());
         }
 
         let mut lookup = ApiLookup::new(api::client(&cx.ports)?);
@@ -195,9 +196,8 @@ impl Target {
                 return Ok(Target { name, api, stores_verbatim });
             }
         }
-        let hint =
-            "name its API, for example `api=\"cilium.io/v2\"`; `kubectl api-resources` lists all kinds";
-        Err(Failure::last(format!("kup has found no kind {kind}")).with_hint(hint))
+        let hint = "specify its API version, such as `api=\"cilium.io/v2\"`; `kubectl api-resources` lists all kinds";
+        Err(Failure::last(format!("unknown kind {kind}")).with_hint(hint))
     }
 
     async fn read(&self) -> Result<Option<Json>> {
@@ -206,8 +206,7 @@ impl Target {
     }
 
     fn missing(&self) -> Failure {
-        Failure::last(format!("the cluster has no {}", self.name.title()))
-            .with_hint("check `of` and `namespace`")
+        Failure::last(format!("{} not found", self.name.title())).with_hint("check `of` and `namespace`")
     }
 
     /// Returns whether the object has this value, possibly in the API's own form.
@@ -242,9 +241,13 @@ impl Target {
         if may_be_stored_as(sent, stored) {
             return Ok(());
         }
-        let text =
-            format!("the API stores {} instead of {} in {}", shown(stored), shown(sent), self.name.title());
-        Err(Failure::last(text).with_hint("check the name of the field, and write the value as the API does"))
+        let text = format!(
+            "the API server stored {} instead of {} in {}",
+            shown(stored),
+            shown(sent),
+            self.name.title()
+        );
+        Err(Failure::last(text).with_hint("check the field name, and use the value's canonical form"))
     }
 
     /// Returns what the API would store. Without strict validation, a mistyped field would look like an omitted `false`.
@@ -256,8 +259,8 @@ impl Target {
     /// Sets a value, or removes it if it is null. Returns the object as the API has stored it.
     async fn write(&self, object: &Json, path: &[String], value: Json, params: PatchParams) -> Result<Json> {
         let mut patch = patch(object, path, value).ok_or_else(|| {
-            let text = format!("{} has no place for `{}`", self.name.title(), path.join("."));
-            Failure::last(text).with_hint("an index such as `[0]` must name an existing entry of a list")
+            let text = format!("{} has no path `{}`", self.name.title(), path.join("."));
+            Failure::last(text).with_hint("an index such as `[0]` must refer to an existing list item")
         })?;
         // The patch replaces a list as a whole, so it must fail if the object has changed.
         if (1..path.len()).any(|end| at(object, &path[..end]).is_array()) {

@@ -27,7 +27,7 @@ async fn run(cx: &Context, words: &[&str], changes: bool) -> Result<Output> {
     let output = Host::here(cx).run(Command { changes, ..Command::read(argv) }).await?;
     if output.code == 127 {
         return Err(Failure::last("helm is not installed on this machine")
-            .with_hint("install it (https://helm.sh/docs/intro/install), or put it into the PATH of kup"));
+            .with_hint("install it (https://helm.sh/docs/intro/install), or add it to your PATH"));
     }
     Ok(output)
 }

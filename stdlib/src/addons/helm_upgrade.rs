@@ -47,7 +47,7 @@ impl Action for HelmUpgrade {
             _ => record([("revision", number(deployed.unwrap_or(last).revision))]),
         };
         let now = match (last.status.as_str(), right) {
-            ("deployed", true) => format!("{} with other values", last.chart),
+            ("deployed", true) => format!("{} with different values", last.chart),
             ("deployed", false) => last.chart.clone(),
             (status, _) => format!("{} ({status})", last.chart),
         };
@@ -67,7 +67,7 @@ impl Action for HelmUpgrade {
             Some(last) if last.status == "deployed" => Ok(Progress::Done(Value::Text(last.chart.clone()))),
             Some(last) => Err(Failure::last(format!("{release} is at {} ({})", last.chart, last.status))
                 .with_hint(format!("see `helm status {release}`"))),
-            None => Err(Failure::unknown(format!("helm does not list {release} after its own upgrade"))),
+            None => Err(Failure::unknown(format!("helm does not list {release} after upgrading it"))),
         }
     }
 
@@ -108,8 +108,8 @@ async fn uninstall(cx: &Context, last: &Revision, before: &Value) -> Result<()> 
     if before.get("absent").is_some() || (last.revision == 1 && last.status == "deployed") {
         return helm::ask(cx, &["uninstall", release], true).await.map(drop);
     }
-    Err(Failure::last(format!("the run has not recorded whether {release} existed before")).with_hint(format!(
-        "look at `helm history {release} --namespace {namespace}`, and use `helm rollback` or `helm uninstall` yourself"
+    Err(Failure::last(format!("the run did not record whether {release} existed before")).with_hint(format!(
+        "check `helm history {release} --namespace {namespace}`, then run `helm rollback` or `helm uninstall` manually"
     )))
 }
 
@@ -126,8 +126,8 @@ async fn settled_history(cx: &Context) -> Result<Vec<Revision>> {
         None => format!("helm uninstall {release} --namespace {namespace}"),
     };
     let text =
-        format!("revision {} of {release} is at `{}` since {}", last.revision, last.status, last.updated);
-    let hint = format!("if helm no longer runs, it was interrupted: run `{back}`, then `kup resume`");
+        format!("revision {} of {release} has been `{}` since {}", last.revision, last.status, last.updated);
+    let hint = format!("if helm is no longer running, it was interrupted: run `{back}`, then `kup resume`");
     Err(Failure::transient(text).with_hint(hint))
 }
 
@@ -165,8 +165,8 @@ fn of_chart(chart: &str) -> Option<ChartVersion<'_>> {
 async fn wanted(cx: &Context) -> Result<ChartVersion<'_>> {
     let text = args::text(cx, "version")?;
     let Some(wanted) = ChartVersion::read(text) else {
-        return Err(Failure::last(format!("`{text}` is not an exact version of a chart"))
-            .with_hint("write it like 1.19.1; `helm search repo CHART --versions` lists them"));
+        return Err(Failure::last(format!("`{text}` is not an exact chart version"))
+            .with_hint("use a version such as 1.19.1; `helm search repo CHART --versions` lists them"));
     };
     let chart = chart(cx)?;
     if !chart.starts_with('/') {
@@ -182,8 +182,9 @@ async fn wanted(cx: &Context) -> Result<ChartVersion<'_>> {
     };
     match has.as_deref().and_then(ChartVersion::read) {
         Some(has) if !wanted.is(has) => {
-            Err(Failure::last(format!("the chart {chart} has the version {}, not {text}", has.0))
-                .with_hint("helm installs a local chart as it is: name its version, or another chart"))
+            Err(Failure::last(format!("chart {chart} is version {}, not {text}", has.0)).with_hint(
+                "a local chart has only one version; specify that version, or use a different chart",
+            ))
         }
         _ => Ok(wanted),
     }
@@ -210,7 +211,7 @@ async fn values(cx: &Context) -> Result<Option<Json>> {
     for file in files(cx)? {
         document::no_pipe(&file)?;
         let Some(read) = document::of_file(cx, &file).await? else {
-            return Err(document::missing(&file, "name a YAML file in the playbook's folder"));
+            return Err(document::missing(&file, "specify a YAML file in the playbook's directory"));
         };
         let into = all.get_or_insert_with(|| Json::Object(serde_json::Map::new()));
         read.into_iter().for_each(|document| overlay(into, document));
@@ -361,7 +362,7 @@ mod tests {
         assert!(new.sent().contains("helm uninstall"));
         let older = fixture(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]);
         let failure = HelmUpgrade.undo(&step(&older), &record([])).await.unwrap_err();
-        assert_eq!(failure.message, "the run has not recorded whether cilium existed before");
+        assert_eq!(failure.message, "the run did not record whether cilium existed before");
     }
 
     #[tokio::test]
@@ -419,7 +420,7 @@ mod tests {
         let failure = HelmUpgrade.check(&cx).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Final, "`~1.18` is not an exact version of a chart")
+            (Class::Final, "`~1.18` is not an exact chart version")
         );
     }
 

@@ -85,13 +85,13 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>> {
     let Some(documents) = document::of_file(cx, &path).await? else {
         return Err(document::missing(
             &path,
-            "name a YAML file in the playbook's folder; kup does not download manifests, so save the file first",
+            "specify a YAML file in the playbook's directory; kup does not download manifests, so save the file first",
         ));
     };
     let namespace = args::text(cx, "namespace")?;
     let mut objects = objects(documents, namespace).map_err(|failure| document::in_file(&path, failure))?;
     if objects.is_empty() {
-        return Err(Failure::last(format!("{path} has no object")).for_certain());
+        return Err(Failure::last(format!("{path} contains no objects")).for_certain());
     }
     objects.sort_by_key(|object| (!object.is_definition(), object.name.kind != "Namespace"));
     Ok(objects)
@@ -124,7 +124,7 @@ fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<()> {
         }
         let mut values = secret[field].as_object().into_iter().flatten();
         if let Some((key, _)) = values.find(|(_, value)| !value.is_string() && !value.is_null()) {
-            return wrong(format!("`{field}.{key}` is not a text"), "write its value in quotes");
+            return wrong(format!("`{field}.{key}` is not a string"), "quote the value");
         }
     }
     if !secret["stringData"].as_object().is_some_and(|texts| texts.values().all(Json::is_string)) {
@@ -150,8 +150,8 @@ fn object(mut json: Json, namespace: &str) -> Result<Object> {
             "each document needs `apiVersion`, `kind` and `metadata.name`; `generateName` cannot be applied",
         )),
         Some(text) if !text.contains(' ') => Ok(text.to_string()),
-        _ => Err(Failure::last(format!("{what} of an object is not one word"))
-            .with_hint("write a text without spaces; a number needs quotes")),
+        _ => Err(Failure::last(format!("an object has an invalid {what}"))
+            .with_hint("use a string without spaces, and quote numbers")),
     }
     };
     let kind = text(&json["kind"], "`kind`")?;
@@ -224,7 +224,7 @@ impl ApiLookup {
 
 /// Returns the failure for an unknown kind.
 pub(crate) fn unknown(name: &ObjectName) -> Failure {
-    Failure::last(format!("the API has no kind {} in {}", name.kind, name.version))
+    Failure::last(format!("the API server does not serve kind {} in {}", name.kind, name.version))
         .with_hint("if its CustomResourceDefinition is in another file, apply that one first; `kubectl api-resources` lists all kinds")
 }
 

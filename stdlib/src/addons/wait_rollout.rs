@@ -175,7 +175,7 @@ async fn read<K: api::Kind>(kube: &kube::Client, name: &ObjectName) -> Result<Op
 
 fn not_found(name: &ObjectName) -> Failure {
     let hint = format!("see `kubectl -n {} get {}`", name.namespace, name.kind.to_lowercase());
-    Failure::last(format!("there is no {}", name.title())).with_hint(hint)
+    Failure::last(format!("{} not found", name.title())).with_hint(hint)
 }
 
 #[derive(Default, Serialize, Deserialize)]

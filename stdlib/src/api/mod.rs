@@ -56,8 +56,8 @@ pub fn client(ports: &Ports) -> Result<kube::Client> {
 
 /// Returns the failure of a step that needs the API in a run on plain hosts.
 pub fn no_cluster() -> Failure {
-    Failure::last("needs a cluster; kup was given hosts only")
-        .with_hint("give kup a kubeconfig, or take this step out of the playbook")
+    Failure::last("requires a cluster, but kup has only a hosts file")
+        .with_hint("provide a kubeconfig, or remove this step from the playbook")
 }
 
 /// Awaits a call. `what` describes it for error messages that start with "cannot ...".
@@ -91,7 +91,7 @@ pub(crate) fn raw<T>(
 
 /// Returns the failure of a call that timed out.
 pub(crate) fn silent(what: &str) -> Failure {
-    Failure::busy(format!("cannot {what}: the API did not answer within {}s", TIMEOUT.as_secs()))
+    Failure::busy(format!("cannot {what}: the API server did not respond within {}s", TIMEOUT.as_secs()))
         .blaming(Culprit::cluster())
 }
 
@@ -112,7 +112,7 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
     match error {
         kube::Error::Api(status) => {
             let text = match runtime::port::api_message(status).as_str() {
-                "" => format!("the API answered {}", status.code),
+                "" => format!("the API server returned HTTP {}", status.code),
                 message => message.to_string(),
             };
             let failure = Failure::last(cannot(&text));
@@ -121,18 +121,17 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
         }
         kube::Error::HyperError(_) | kube::Error::Service(_) | kube::Error::ReadEvents(_) => {
             if let Some(why) = runtime::certificate::wrong_dates(&text) {
-                let text = format!("the API cannot be used: {}", why.message);
+                let text = format!("the API server connection failed: {}", why.message);
                 return Failure::last(cannot(&text)).with_hint(why.hints.concat());
             }
             if text.contains("certificate") {
-                let hint = "check the certificate authority and the dates of your kubeconfig";
+                let hint = "check the CA and the certificate expiry dates in your kubeconfig";
                 return Failure::last(cannot(&text)).with_hint(hint);
             }
-            Failure::busy(cannot(&format!("the API cannot be reached: {text}")))
+            Failure::busy(cannot(&format!("the API server is unreachable: {text}")))
         }
-        kube::Error::Auth(_) => {
-            Failure::last(cannot(&text)).with_hint("run the login of your kubeconfig by hand")
-        }
+        kube::Error::Auth(_) => Failure::last(cannot(&text))
+            .with_hint("run your kubeconfig's credential plugin manually to log in"),
         // The other errors are requests that cannot be built and responses that cannot be parsed.
         _ => Failure::last(cannot(&text)),
     }
@@ -365,7 +364,7 @@ pub(crate) struct Readiness {
 
 /// Asks the API whether it is ready. Any apiserver may answer.
 pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
-    const WHAT: &str = "ask whether the API is ready";
+    const WHAT: &str = "check API server readiness";
     let request = http::Request::get("/readyz?verbose")
         .body(Body::empty())
         .map_err(|error| Failure::last(format!("cannot {WHAT}: {error}")))?;
@@ -380,7 +379,7 @@ pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
         let body = String::from_utf8_lossy(&body);
         let failed: Vec<&str> =
             body.lines().filter_map(|line| line.strip_prefix("[-]")?.split_whitespace().next()).collect();
-        let text = if failed.is_empty() { format!("it answered {code}") } else { failed.join(", ") };
+        let text = if failed.is_empty() { format!("HTTP {code}") } else { failed.join(", ") };
         Ok(Readiness { ok, text, date })
     })
     .await

@@ -85,7 +85,7 @@ pub(crate) const TOOL: &str = "kubectl";
 /// Returns the component with a name.
 pub(crate) fn named(name: &str) -> Result<&'static Component> {
     let found = COMPONENTS.iter().find(|component| component.name == name);
-    found.ok_or_else(|| Failure::last(format!("`{name}` is no component")))
+    found.ok_or_else(|| Failure::last(format!("unknown component `{name}`")))
 }
 
 /// Returns the systemd units that a host must have.
@@ -202,13 +202,13 @@ pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &F
         Ok(output) => match output.stdout.trim() {
             // A component that refuses the request with 401 or 403 is up.
             "200" | "401" | "403" => return None,
-            "000" => "does not answer".to_string(),
-            code => format!("answers {}", failure::printable(code)),
+            "000" => "is not responding".to_string(),
+            code => format!("returns HTTP {}", failure::printable(code)),
         },
         Err(error) if is_away(&error) => return Some(host.no_answer()),
         Err(error) => return Some(error.to_string().into()),
     };
-    Some(format!("the {name} of {} {problem} at {url}", host.name).into())
+    Some(format!("{name} on {} {problem} at {url}", host.name).into())
 }
 
 /// Returns the components of a host that do not have the wanted version, or still run an older file.
@@ -218,9 +218,9 @@ pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>> {
         let version = binary::version_of(&host, &path_of(&host, name).await?).await?;
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
         if version != wanted {
-            found.push(format!("{name} of {} ({version})", host.name));
+            found.push(format!("{name} on {} ({version})", host.name));
         } else if !state.current {
-            found.push(format!("{name} of {} (an older one still runs)", host.name));
+            found.push(format!("{name} on {} (an older binary is still running)", host.name));
         }
     }
     Ok(found)

@@ -77,7 +77,7 @@ impl ConfigurationKind {
     }
 
     fn missing(&self) -> Failure {
-        Failure::last(format!("kube-system has no ConfigMap {}", self.map))
+        Failure::last(format!("ConfigMap kube-system/{} not found", self.map))
             .with_hint("this cluster was not created by kubeadm, or the object was removed")
     }
 
@@ -91,8 +91,8 @@ impl ConfigurationKind {
         let text = map.data.unwrap_or_default().remove(self.key).unwrap_or_default();
         let documents = document::configuration(&text).unwrap_or_default();
         let Some(value) = documents.into_iter().find(|document| document["kind"] == self.name) else {
-            let text = format!("ConfigMap kube-system/{} holds no {}", self.map, self.name);
-            let hint = format!("look at it: kubectl -n kube-system get configmap {} -o yaml", self.map);
+            let text = format!("ConfigMap kube-system/{} contains no {}", self.map, self.name);
+            let hint = format!("check `kubectl -n kube-system get configmap {} -o yaml`", self.map);
             return Err(Failure::last(text).with_hint(hint));
         };
         Ok(Some(StoredConfiguration { text, value: Json::clone(&value), annotation, way_back }))

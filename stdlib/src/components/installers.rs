@@ -53,11 +53,11 @@ impl Installer {
         let knows = |newest: &Version| newest.minor() == to.minor() && newest >= to;
         let releases = self.releases.iter().filter(|(_, newest)| newest.iter().any(knows));
         let known = match releases.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ") {
-            none if none.is_empty() => format!("No release until {} knows it", TABLE.known_until),
-            some => format!("These releases know it: {some}"),
+            none if none.is_empty() => format!("No release as of {} supports it", TABLE.known_until),
+            some => format!("These releases support it: {some}"),
         };
-        let other = "A newer release also changes containerd and the network plugin";
-        format!("{} refuses to run if it does not know {to}. {known}. {other}", self.name)
+        let other = "A newer release also changes containerd and the CNI plugin";
+        format!("{} only runs if its release supports {to}. {known}. {other}", self.name)
     }
 }
 

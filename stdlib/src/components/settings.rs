@@ -185,7 +185,7 @@ fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
     };
     let mut sources: Vec<FlagSource> = command_line(facts, &in_unit).into_iter().map(source).collect();
     if let Some(path) = running(unit) {
-        let place = format!("the program that the unit {} starts", TABLE.kubelet.unit);
+        let place = format!("the process started by unit {}", TABLE.kubelet.unit);
         let mut own = source((&place, facts.of(&path).replace('\0', " ")));
         own.flags.retain(|name, value| sources.iter().all(|known| known.flags.get(name) != Some(value)));
         sources.push(own);

@@ -29,10 +29,7 @@ pub async fn hosts_at(
     without: &[String],
 ) -> Result<Vec<Host>, InventoryError> {
     let Some(kube) = &ports.kube else {
-        return Err(error::with_hint(
-            "`--ssh` needs a cluster",
-            "give kup a kubeconfig, or leave out `--ssh`",
-        ));
+        return Err(error::with_hint("`--ssh` needs a cluster", "provide a kubeconfig, or omit `--ssh`"));
     };
     let mut nodes = list(kube).await.map_err(error::api)?.nodes;
     nodes.retain(|node| !without.contains(&node.name) && hosts.iter().all(|host| host.name != node.name));
@@ -59,10 +56,10 @@ pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, 
         check_ssh(&node.name, &ssh)?;
         if let Some(other) = owners.insert(ssh.clone(), &node.name) {
             let message =
-                format!("`{}` leads to the same machine for {other} and {}", Address(&ssh), node.name);
+                format!("`{}` resolves to the same machine for {other} and {}", Address(&ssh), node.name);
             return Err(Hinted::new(
                 message,
-                "use another address of `kubectl get nodes -o wide`, or see `kup doc hosts`",
+                "use a different address from `kubectl get nodes -o wide`, or see `kup doc hosts`",
             ));
         }
         found.push(ssh);
@@ -81,8 +78,8 @@ fn no_address(node: &ListedNode, written: &str) -> Hinted {
         node.name_and_addresses().map(|(word, value)| format!("{word} ({value})")).collect();
     let word = node.addresses.first().map_or(NAME, |(word, _)| word.as_str());
     Hinted::new(
-        format!("`{}` does not say how ssh reaches node {}", Address(written), node.name),
-        &format!("write `--ssh USER@{word}`; this node has {}", known.join(", ")),
+        format!("`{}` gives no SSH address for node {}", Address(written), node.name),
+        &format!("use `--ssh USER@{word}`; this node has {}", known.join(", ")),
     )
 }
 

@@ -50,7 +50,7 @@ pub(super) fn of(problem: Hinted) -> InventoryError {
 
 /// Returns the error for a run with neither a cluster nor hosts.
 pub(super) fn nothing() -> InventoryError {
-    with_hint("there is neither a cluster nor a hosts file", "give kup a kubeconfig, or `--hosts FILE`")
+    with_hint("no cluster or hosts file was given", "provide a kubeconfig, or use `--hosts FILE`")
 }
 
 /// Returns the error for an API that could not be read.
@@ -73,7 +73,7 @@ pub(super) fn expect_nodes(
     let problem = |(at, name): (usize, &&String)| {
         let near = (at < COMPARED).then(|| nearest(name, inventory)).flatten();
         let hint = near.map(|node| format!("did you mean node `{node}`?")).unwrap_or_default();
-        Hinted::new(format!("{what} `{name}` is not a node of the cluster"), &hint)
+        Hinted::new(format!("{what} `{name}` is not a node in the cluster"), &hint)
     };
     expect_none(strays.iter().enumerate().map(problem).collect())
 }
@@ -84,10 +84,10 @@ pub(super) fn expect_servers(inventory: &Inventory) -> Result<(), InventoryError
         |node: &&Node| node.control_plane && node.outside_cluster && !node.programs.contains_key(SERVER);
     let problem = |Node { name, .. }: &Node| {
         let text = format!(
-            "host `{name}` is not a node of the cluster, and has no unit {SERVER} that runs {SERVER}"
+            "host `{name}` is not a node in the cluster, and has no unit {SERVER} that runs {SERVER}"
         );
         let hint = format!(
-            "correct its `name` or `roles` in the hosts file, or name its unit: `units = {{ {SERVER} = \"NAME\" }}`"
+            "fix its `name` or `roles` in the hosts file, or specify its unit: `units = {{ {SERVER} = \"NAME\" }}`"
         );
         Hinted::new(text, &hint)
     };
@@ -104,13 +104,11 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 
 /// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
 pub(super) fn needed(Node { name, control_plane, outside_cluster, .. }: &Node) -> InventoryError {
-    let mut hint = "`--without` is for workers; repair it first".to_string();
+    let mut hint = "`--without` only applies to workers; fix the node first".to_string();
     if *control_plane && !outside_cluster {
-        hint += &format!(
-            ", or put a fresh one in its place: `kup run std/node-replace --set old={name} --set gone=true`"
-        );
+        hint += &format!(", or replace it: `kup run std/node-replace --set old={name} --set gone=true`");
     }
-    with_hint(&format!("node `{name}` cannot be left out: the others need it"), &hint)
+    with_hint(&format!("node `{name}` cannot be excluded: the other nodes depend on it"), &hint)
 }
 
 /// Returns the error for nodes that did not answer. There is at least one.
@@ -137,11 +135,11 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
         // Neither `--ssh` nor a hosts file has named this destination.
         let is_default = node.ssh == node.name && !node.outside_cluster && !inventory.cluster.is_empty();
         if is_default && *obstacle == Obstacle::UnknownName {
-            hints.insert("reach the nodes by their addresses: add `--ssh USER@InternalIP`, with your user on the nodes");
+            hints.insert("to connect by IP address, add `--ssh USER@InternalIP` with your SSH user");
             continue;
         }
         if is_default && matches!(obstacle, Obstacle::Login { .. }) {
-            hints.insert("if you have another user on the nodes, add `--ssh USER@Name`");
+            hints.insert("to use a different SSH user, add `--ssh USER@Name`");
         }
         others.push((obstacle, by_hand.as_str()));
     }
@@ -150,7 +148,7 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
     hints.extend(advice(&others));
     let may_be_down = |lost: &UnreachableNode| !lost.obstacle.is_refusal();
     if nodes.iter().all(|lost| may_be_down(lost) && inventory.nodes[&lost.node].role() == "worker") {
-        hints.push(format!("`--without {}` leaves a worker out", nodes[0].node));
+        hints.push(format!("`--without {}` excludes a worker", nodes[0].node));
     }
     hints
 }
@@ -159,8 +157,8 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
 pub(super) fn expect_right_machines<'n>(
     wrong: impl IntoIterator<Item = &'n Node>,
 ) -> Result<(), InventoryError> {
-    let line = |node: &Node| format!("ssh {} reaches another machine than node {}", node.ssh, node.name);
+    let line = |node: &Node| format!("ssh {} connects to a machine that is not node {}", node.ssh, node.name);
     let lines: Vec<String> = wrong.into_iter().map(line).collect();
-    let hint = "name the right machine with `--ssh USER@InternalIP`, or in a hosts file";
+    let hint = "set the correct address with `--ssh USER@InternalIP`, or in a hosts file";
     if lines.is_empty() { Ok(()) } else { Err(with_hint(&lines.join("\n"), hint)) }
 }

@@ -28,7 +28,7 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What kup lacks if the search for silent nodes has failed.
 const MISSING_LEASES: &str =
-    "the leases of the nodes; without them, kup can miss a node that has failed in the last minute";
+    "access to the node leases; without it, kup may miss a node that failed in the last minute";
 
 /// Returns the state of the cluster, or `None` if no source answers.
 pub(super) async fn read(
@@ -257,9 +257,9 @@ impl Shown<'_> {
         if self.has_left(node) {
             Some(format!("{name} has left the cluster"))
         } else if self.is_down(node) {
-            Some(format!("{name} is not ready"))
+            Some(format!("{name} is NotReady"))
         } else {
-            has_no_server.then(|| format!("the kube-apiserver of {name} does not run"))
+            has_no_server.then(|| format!("kube-apiserver on {name} is not running"))
         }
     }
 }

@@ -165,7 +165,7 @@ fn sanitize(node: &mut Node) -> Result<(), String> {
     if let Some((key, value)) = node.labels.iter().find(|(key, value)| !hosts::is_label(key, value)) {
         let key = key.escape_debug();
         let value = value.escape_debug();
-        return Err(format!("node {} has a label `{key}={value}`, which no API server accepts", node.name));
+        return Err(format!("node {} has an invalid label `{key}={value}`", node.name));
     }
     let known = |c: char| c.is_ascii_alphanumeric() || " ._:/+~()=,@-".contains(c);
     let texts = [&mut node.os, &mut node.arch, &mut node.kernel, &mut node.runtime];
@@ -253,7 +253,7 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
     inventory.version = inventory.nodes.values().filter_map(|node| node.apiserver.clone()).min();
     if inventory.version.is_none() {
         // The control plane is managed by a provider, or does not consist of static pods.
-        let version = api::call("read the API's version", kube.apiserver_version()).await?;
+        let version = api::call("read the API server version", kube.apiserver_version()).await?;
         inventory.version = version.git_version.parse().ok();
     }
     Ok(ApiInventory { inventory, serving, stacked, machines })
@@ -393,7 +393,7 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
             if let Some(own) = node.labels.insert(key.clone(), value.clone()).filter(|own| own != value) {
                 inventory.warnings.push(format!(
                     "{name} has the label `{key}={}` in the cluster, and `{key}={value}` in the hosts file. kup uses the \
-                     hosts file; remove or rename the label there to use that of the node",
+                     hosts file; to use the node's label, remove or rename it in the file",
                     own.escape_debug()
                 ));
             }
@@ -407,7 +407,7 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
 fn leave_out(inventory: &mut Inventory, without: &[String]) -> Result<(), InventoryError> {
     let is_there = |name: &&String| inventory.nodes.contains_key(*name);
     let (there, strays): (Vec<&String>, Vec<&String>) = without.iter().partition(is_there);
-    error::expect_nodes("left out node", &strays, inventory)?;
+    error::expect_nodes("excluded node", &strays, inventory)?;
     for name in there {
         // The user may give the same name twice.
         let Some(node) = inventory.nodes.shift_remove(name) else { continue };
@@ -423,7 +423,7 @@ fn leave_out(inventory: &mut Inventory, without: &[String]) -> Result<(), Invent
 pub fn limit(inventory: &mut Inventory, only: &[String]) -> Result<(), InventoryError> {
     let is_known = |name: &String| inventory.nodes.contains_key(name) || inventory.excluded.contains(name);
     let strays: Vec<&String> = only.iter().filter(|name| !is_known(name)).collect();
-    error::expect_nodes("chosen node", &strays, inventory)?;
+    error::expect_nodes("selected node", &strays, inventory)?;
     inventory.only = only.to_vec();
     Ok(())
 }

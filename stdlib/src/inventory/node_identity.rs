@@ -147,7 +147,7 @@ fn former(node: &Node, owners: &BTreeMap<&str, Vec<&str>>) -> String {
     let same = owners.get(node.machine_id.as_str());
     let Some(other) = same.into_iter().flatten().find(|other| **other != name) else { return String::new() };
     format!(
-        "; its machine has the same id as {other}: if {other} is its new name, `kubectl delete node {name}`"
+        "; it has the same machine ID as {other}: if {other} is its new name, run `kubectl delete node {name}`"
     )
 }
 
@@ -286,16 +286,17 @@ fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<
     let twin = nodes.iter().map(|(twin, _)| *twin).find(|twin| twin.name != *name);
     let other = twin.map(|twin| twin.name.as_str()).or(others.first().copied())?;
     let (what, renew) = match node.windows {
-        true => ("host name", "`Rename-Computer`"),
+        true => ("hostname", "`Rename-Computer`"),
         false => (
             "/etc/machine-id",
             "`rm -f /etc/machine-id /var/lib/dbus/machine-id && systemd-machine-id-setup && systemctl restart kubelet`",
         ),
     };
-    let hint = twin.and_then(|twin| left_over(node, twin)).map(|hint| hint + "; else ").unwrap_or_default();
+    let hint =
+        twin.and_then(|twin| left_over(node, twin)).map(|hint| hint + "; otherwise ").unwrap_or_default();
     Some(Hinted::new(
-        format!("{name} and {other} have the same {what}: kup cannot tell which of them `ssh {ssh}` reaches"),
-        &format!("{hint}give {name} its own, there: {renew}"),
+        format!("{name} and {other} have the same {what}: kup cannot tell which one `ssh {ssh}` connects to"),
+        &format!("{hint}run this on {name} to make it unique: {renew}"),
     ))
 }
 
@@ -312,11 +313,11 @@ fn one_machine(node: &Node, twin: &Node) -> Hinted {
         (true, false) => with_role(other, node),
         _ => {
             let ssh = "give each host its own `ssh` in the hosts file";
-            left_over(node, twin).map_or(ssh.to_string(), |hint| format!("{hint}; else {ssh}"))
+            left_over(node, twin).map_or(ssh.to_string(), |hint| format!("{hint}; otherwise {ssh}"))
         }
     };
     let ways = format!("`ssh {}` and `ssh {}`", node.ssh, twin.ssh);
-    Hinted::new(format!("{one} and {other} are one machine: {ways} reach it"), &hint)
+    Hinted::new(format!("{one} and {other} are the same machine: {ways} both connect to it"), &hint)
 }
 
 /// Suggests how to delete the old object of a renamed node. The old object is the one that is no longer Ready.
@@ -326,7 +327,7 @@ fn left_over(node: &Node, twin: &Node) -> Option<String> {
         (false, true) => (&node.name, &twin.name),
         _ => return None,
     };
-    Some(format!("if {new} is the new name of {old}, `kubectl delete node {old}`"))
+    Some(format!("if {new} is the new name of {old}, run `kubectl delete node {old}`"))
 }
 
 /// Returns the boot ID of a host, or an empty text if the host does not report one. Without a cluster, hosts
@@ -369,7 +370,7 @@ async fn ask(ports: &Ports, node: &Node) -> Result<Node, UnreachableNode> {
             Err(UnreachableNode { obstacle, by_hand, ..silent(reason) })
         }
         Ok(Err(error)) => Err(silent(error.to_string())),
-        Err(_) => Err(silent(format!("no answer within {}s", TIMEOUT.as_secs()))),
+        Err(_) => Err(silent(format!("no response within {}s", TIMEOUT.as_secs()))),
     }
 }
 

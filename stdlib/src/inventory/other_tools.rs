@@ -19,11 +19,11 @@ pub(super) fn has_machine(node: &core::Node) -> bool {
 pub(crate) fn cluster_api(inventory: &Inventory, changed: &[&str]) -> Option<Finding> {
     let node = changed.iter().find(|node| inventory.of_cluster_api.contains(**node))?;
     let text = format!(
-        "Cluster API owns this cluster: {node} has the annotation {MACHINE}. Its Machines would keep the old version, \
-         and so would each node that it creates"
+        "Cluster API manages this cluster: {node} has the annotation {MACHINE}. Its Machines would keep the old version, \
+         and so would every new node"
     );
-    let hint = "change the version in the management cluster: `spec.topology.version` of the Cluster, or that of its \
-                control plane and its MachineDeployments; accept this only if Cluster API no longer manages the cluster";
+    let hint = "change the version in the management cluster: `spec.topology.version` of the Cluster, or \
+                the version of its control plane and MachineDeployments; accept this only if Cluster API no longer manages the cluster";
     Some(OTHER_TOOL.here(text).with_hint(hint))
 }
 
@@ -33,7 +33,7 @@ pub fn must_not_run_talos(inventory: &Inventory) -> Result<(), InventoryError> {
         return Ok(());
     };
     Err(error::with_hint(
-        &format!("{} runs {}, which has no ssh and is upgraded through its own API", node.name, node.os),
+        &format!("{} runs {}, which has no SSH and is upgraded through its own API", node.name, node.os),
         "use `talosctl upgrade-k8s --nodes NODE --to VERSION` for Kubernetes, and `talosctl upgrade` for Talos",
     ))
 }

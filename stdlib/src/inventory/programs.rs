@@ -68,7 +68,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     }
     if let Some((name, unit)) = units.iter().find(|(name, _)| !node.programs.contains_key(*name)) {
         let hint = format!(
-            "correct `units` of {} in the hosts file; `systemctl cat {unit}` there shows the unit",
+            "fix `units` for {} in the hosts file; check `systemctl cat {unit}` on that host",
             node.name
         );
         return Err(Failure::last(format!("there is no unit {unit} that runs {name}")).with_hint(hint));

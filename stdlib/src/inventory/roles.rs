@@ -49,8 +49,7 @@ pub(crate) fn label(node: &Node) -> Option<&'static str> {
 pub(crate) async fn addresses(kube: &kube::Client) -> Result<BTreeSet<String>> {
     let slices = Api::<EndpointSlice>::namespaced(kube.clone(), "default");
     let params = ListParams::default().labels("kubernetes.io/service-name=kubernetes");
-    let slices =
-        api::unless(&[403, 404], "list the addresses of the apiservers", slices.list(&params)).await?;
+    let slices = api::unless(&[403, 404], "list the API server endpoints", slices.list(&params)).await?;
     let endpoints = slices.into_iter().flat_map(|slices| slices.items).filter_map(|slice| slice.endpoints);
     Ok(endpoints.flatten().flat_map(|endpoint| endpoint.addresses).collect())
 }
@@ -120,15 +119,16 @@ impl Claim {
         match (self.hosts, self.label) {
             (Some(true), _) => Some(Hinted::new(
                 format!(
-                    "the hosts file gives {node} the role control-plane, but kup finds no apiserver there"
+                    "the hosts file gives {node} the role control-plane, but no API server was found on it"
                 ),
-                &format!("correct `roles` of {node} in the hosts file, or start its apiserver first"),
+                &format!("fix `roles` for {node} in the hosts file, or start its API server first"),
             )),
             (None, Some(label)) => Some(Hinted::new(
-                format!("node {node} has the label {label}, but kup finds no apiserver there"),
+                format!("node {node} has the label {label}, but no API server was found on it"),
                 &format!(
-                    "if it is a worker, `kubectl label node {node} {label}-`, or `roles = [\"worker\"]` in a hosts file; \
-                     if it is a control plane, start its apiserver first"
+                    "if it is a worker, run `kubectl label node {node} {label}-`, or set `roles = \
+                     [\"worker\"]` in a hosts file; if it is a control plane node, start its API server \
+                     first"
                 ),
             )),
             (Some(false), _) | (None, None) => None,
@@ -137,15 +137,15 @@ impl Claim {
 }
 
 fn no_worker(node: &str) -> Hinted {
-    let message = format!("the hosts file gives {node} the role worker, but an apiserver runs there");
-    Hinted::new(message, &format!("write `roles = [\"control-plane\"]` for {node} in the hosts file"))
+    let message = format!("the hosts file gives {node} the role worker, but it runs an API server");
+    Hinted::new(message, &format!("set `roles = [\"control-plane\"]` for {node} in the hosts file"))
 }
 
 /// Looks for an apiserver in the processes and manifests of a node.
 async fn runs_apiserver(ports: &Ports, node: &Node) -> Result<bool> {
     let look = Command::read(scripts::PROCESSES.argv(&[])).as_root();
     let said = ports.shells.on(&node.ssh).run(&look).await.map_err(|error| failure::shell(&error))?;
-    failure::expect_answer(&format!("listing the processes of {}", node.name), &said)?;
+    failure::expect_answer(&format!("listing the processes on {}", node.name), &said)?;
     Ok(said.stdout.lines().map(str::trim).any(|line| PROCESSES.contains(&line) || line == MANIFEST))
 }
 

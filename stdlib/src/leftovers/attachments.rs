@@ -37,8 +37,8 @@ impl Unfinished {
     /// Returns the ways to finish it.
     pub(super) fn hint(&self) -> String {
         format!(
-            "std/release and the same playbook run this after, if they get its extension and its values; if you \
-             have done it by hand: `kubectl -n {} annotate lease {LEASE} {}-`",
+            "to run the `after` block, run std/release or the same playbook with the same extension and \
+             settings; if you did it manually, run `kubectl -n {} annotate lease {LEASE} {}-`",
             api::SYSTEM,
             self.key()
         )
@@ -81,7 +81,7 @@ impl Action for Record {
             Err(_) => return Ok(needs("", "")),
         };
         Ok(match (self, is_recorded) {
-            (Record::Begin, true) => done("an earlier run has begun it"),
+            (Record::Begin, true) => done("already started by an earlier run"),
             (Record::End, true) if cx.is_plan() => needs("left unfinished by an earlier run", "finished"),
             (Record::Begin, false) | (Record::End, true) => needs("", ""),
             (Record::End, false) => done("nothing is unfinished"),
@@ -96,8 +96,8 @@ impl Action for Record {
             return Err(failure);
         }
         let effect = match self {
-            Record::Begin => "only this run knows that the after must follow",
-            Record::End => "a later run may repeat the after",
+            Record::Begin => "later runs will not know that the `after` block is still due",
+            Record::End => "a later run may repeat the `after` block",
         };
         let warning = format!("{}, so {effect}", failure.message);
         Ok(Progress::Noted(Note::from("not recorded").with_warnings([warning])))
@@ -106,10 +106,7 @@ impl Action for Record {
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         // A rollback must not wait for the API, because a later undo may bring it back. If the record stays, each check names it.
         if let Err(failure) = write(cx, *self == Record::End).await {
-            warn_in_step(format!(
-                "the cluster has an outdated record of an attached step: {}",
-                failure.message
-            ));
+            warn_in_step(format!("the cluster has a stale record of an attached step: {}", failure.message));
         }
         Ok(())
     }

@@ -33,7 +33,7 @@ use crate::packages::holds::HoldNote;
 use crate::verb::*;
 
 fn hint() -> Advice {
-    Advice::new("", Remedy::run("std/release", &[]), " returns what an earlier run has left")
+    Advice::new("", Remedy::run("std/release", &[]), " cleans up the leftovers of earlier runs")
 }
 
 /// Returns the actions of the native verbs.
@@ -75,13 +75,15 @@ enum Leftover {
 impl fmt::Display for Leftover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
-            Leftover::Command(unit) => format!("the command in the unit {unit} still runs"),
-            Leftover::Holds(note) => format!("the hold of {} is released", note.packages.join(" and ")),
-            Leftover::Kubelet => "a restart of the kubelet has not ended".to_string(),
+            Leftover::Command(unit) => format!("the command in unit {unit} is still running"),
+            Leftover::Holds(note) => {
+                format!("the package hold on {} was not restored", note.packages.join(" and "))
+            }
+            Leftover::Kubelet => "a kubelet restart did not finish".to_string(),
             Leftover::Stopped(file) => format!("{} is stopped", file.split('.').next().unwrap_or(file)),
             Leftover::OutOfService(parts) if parts.is_empty() => "out of service".to_string(),
             Leftover::OutOfService(parts) => format!("out of service ({})", parts.join(", ")),
-            Leftover::Pod(pod) => format!("pod {} is outside of its ReplicaSet", pod.name),
+            Leftover::Pod(pod) => format!("pod {} is detached from its ReplicaSet", pod.name),
             Leftover::TestPod(name) => format!("the test pod kube-system/{name} still exists"),
             Leftover::Taint => format!("has the taint {}", crate::scheduling::cordon::OLD),
             Leftover::Marks(marks) => format!("still has {}", marks.join(" and ")),
@@ -92,7 +94,9 @@ impl fmt::Display for Leftover {
             Leftover::Cordon { run, marks, .. } => {
                 format!("cordoned by run {run} (with {})", marks.join(", "))
             }
-            Leftover::After(after) => format!("{} ran its before, but not its after", after.attachment),
+            Leftover::After(after) => {
+                format!("{} ran its `before` block, but not its `after` block", after.attachment)
+            }
         };
         f.write_str(&failure::printable(&text))
     }
@@ -162,7 +166,7 @@ impl Survey {
 
     fn unseen_text(&self) -> Option<String> {
         let first = self.unseen.first()?;
-        Some(format!("kup cannot look for leftovers {first}{}", and_more(self.unseen.len())))
+        Some(format!("kup cannot check for leftovers {first}{}", and_more(self.unseen.len())))
     }
 }
 
@@ -226,7 +230,7 @@ pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> 
     for node in nodes.iter().filter(|node| !node.is_ready() && node.cordoned_by.is_none()) {
         let was_ready = before.nodes.get(&node.name).is_some_and(|known| known.ready);
         if was_ready && let Some(why) = crate::health::node::unfit(node) {
-            lines.push(format!("{}, but it was before the run", failure::printable(&why)));
+            lines.push(format!("{}, but was healthy before the run", failure::printable(&why)));
         }
     }
     lines
@@ -255,6 +259,6 @@ async fn check_leftovers(cx: &Context) -> Result<Note> {
     }
 
     let is_clean = survey.found.is_empty() && survey.unseen.is_empty();
-    let summary = if is_clean { "kup has left nothing behind" } else { "no other leftovers" };
+    let summary = if is_clean { "no leftovers from earlier runs" } else { "no other leftovers" };
     findings.conclude(summary.to_string(), "")
 }

@@ -27,7 +27,7 @@ pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>
         return Ok(Vec::new());
     }
 
-    let silent = |_| Err(Failure::transient(format!("{} does not answer", node.name)));
+    let silent = |_| Err(Failure::transient(format!("{} is unreachable", node.name)));
     tokio::time::timeout(TIMEOUT, ask(&host)).await.unwrap_or_else(silent)
 }
 
@@ -59,7 +59,7 @@ async fn ask(host: &Host) -> Result<Vec<Leftover>> {
 /// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
 async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
     let output = host.run(Command::read(scripts::LIST.argv(&folders)).as_root()).await?;
-    failure::expect_answer("listing the files of kup", &output)?;
+    failure::expect_answer("listing kup's files", &output)?;
     let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");
     if !output.ok() || output.stderr.lines().any(has_failed) {
         return Err(failure::classify("ls", &output));

@@ -89,7 +89,7 @@ impl Action for ReleaseLeftovers {
     }
 
     async fn start(&self, _: &Context, _: &Value) -> Result<Progress> {
-        Ok(pending(&History::default().to_value(), "returning the leftovers", Duration::ZERO))
+        Ok(pending(&History::default().to_value(), "cleaning up leftovers", Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -155,7 +155,7 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
     if let Some(cordon) = leftovers.iter().find(is_broken)
         && !(tests && step::has_failed_test(cx, name).await?)
     {
-        let hint = format!("repair {name}, and run `kubectl uncordon {name}`; then: kup resume");
+        let hint = format!("fix {name}, run `kubectl uncordon {name}`, then `kup resume`");
         return Err(Failure::last(format!("{name} stays {cordon}")).with_hint(hint));
     }
     if history.needs_health
@@ -234,7 +234,7 @@ async fn stuck_pod(cx: &Context) -> Result<Problem> {
     let pods = api::pods_of(kube, name, api::Source::Etcd).await?;
     let Some(pod) = left_out::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
 
-    let reason = Reason::from(format!("pod {} does not run there", api::full_name(&pod.metadata)));
+    let reason = Reason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
     Ok(Some(reason.because(blame::judge(cx, pod).await)))
 }
 
@@ -244,12 +244,12 @@ async fn stays(cx: &Context, reason: &Reason) -> Failure {
     let leftovers = Found::of(cx).await.or_log().map(|found| found.leftovers).unwrap_or_default();
     let mut text = format!("{name} is not healthy");
     if !leftovers.is_empty() {
-        text.push_str(&format!(", so this stays: {}", describe(&leftovers)));
+        text.push_str(&format!(", so kup did not clean up: {}", describe(&leftovers)));
     }
 
-    let mut hint = format!("repair {name}, then: kup resume");
+    let mut hint = format!("fix {name}, then run `kup resume`");
     if leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
-        hint.push_str(&format!("; if it may take pods as it is, first run `kubectl uncordon {name}`"));
+        hint.push_str(&format!("; to schedule pods on it anyway, first run `kubectl uncordon {name}`"));
     }
     Failure::last(text).because(reason.clone()).with_hint(hint)
 }

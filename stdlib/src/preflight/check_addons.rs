@@ -98,7 +98,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Verdict::Fits => {}
             Verdict::Note(text) => findings.note(format!("{name} {text}")),
             Verdict::Untested(text) if to_rke2 && is_of_rancher => {
-                findings.note(format!("{name} {text}, but RKE2 upgrades the add-ons that it has installed"));
+                findings.note(format!("{name} {text}, but RKE2 upgrades the add-ons that it installed"));
             }
             Verdict::Untested(text) => {
                 let finding = ADDON.at(&addon.name, format!("{name} {text}; see {}", addon.source));
@@ -110,8 +110,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     findings.notes.extend(TABLE.dated.note("add-ons", to));
     let summary = match known.is_empty() {
-        true if !findings.warnings.is_empty() => "found none of the add-ons that kup knows".to_string(),
-        true => "the cluster has none of the add-ons that kup knows".to_string(),
+        true if !findings.warnings.is_empty() => "no known add-ons found".to_string(),
+        true => "the cluster has no known add-ons".to_string(),
         false => format!("add-ons: {}", known.join(", ")),
     };
     findings.conclude(summary, "upgrade these add-ons first")
@@ -160,10 +160,14 @@ impl Addon {
     fn judge(&self, release: &str, to: Minor) -> Verdict {
         let of = numbers(release);
         if of.is_empty() {
-            return Verdict::Untested("has an unknown release, because its image has no version".to_string());
+            return Verdict::Untested(
+                "has an unknown version, because its image has no version tag".to_string(),
+            );
         }
         if let Some(from) = self.supported_from.as_deref().filter(|from| of < numbers(from)) {
-            return Verdict::Untested(format!("is out of support; its vendor supports {from} and later"));
+            return Verdict::Untested(format!(
+                "is no longer supported; its vendor supports {from} and later"
+            ));
         }
         let is_unmet = |needs: &&Minimum| needs.from <= to && of < numbers(&needs.release);
         if let Some(needs) = self.needs.iter().rfind(is_unmet) {
@@ -189,12 +193,12 @@ impl Addon {
             (Some(own), _) if (own.from..=own.to).contains(&to) => return Verdict::Fits,
             (Some(own), _) => format!("is tested with {} to {}, not with {to}", own.from, own.to),
             _ if is_before(first) && self.supported_from.is_none() => {
-                format!("is older than kup's table, which begins with {first}")
+                format!("is older than the first release in kup's data table ({first})")
             }
             (_, Some(newer)) => {
-                format!("is not in kup's table, and even {} is not tested with {to}", newer.release)
+                format!("is not in kup's data table, and even {} is not tested with {to}", newer.release)
             }
-            (_, None) => return Verdict::Note("is not in kup's table".to_string()),
+            (_, None) => return Verdict::Note("is not in kup's data table".to_string()),
         })
     }
 }
@@ -223,7 +227,7 @@ mod tests {
             "add-ons: Calico 3.31.2"
         );
         let other = check("registry.local/web:v1", "v1.35", "refuse").await.unwrap();
-        assert_eq!(other, "the cluster has none of the add-ons that kup knows");
+        assert_eq!(other, "the cluster has no known add-ons");
     }
 
     #[tokio::test]
@@ -297,11 +301,11 @@ mod tests {
     async fn reports_a_release_that_is_missing_in_the_table() {
         assert_eq!(
             check("registry.k8s.io/csi-vsphere/driver:v3.7.1", "v1.35", "refuse").await.unwrap(),
-            "add-ons: vSphere CSI driver 3.7.1; note: vSphere CSI driver 3.7.1 is not in kup's table"
+            "add-ons: vSphere CSI driver 3.7.1; note: vSphere CSI driver 3.7.1 is not in kup's data table"
         );
         let text = check("quay.io/cilium/cilium:v1.17.4", "v1.37", "refuse").await.unwrap_err();
         assert!(
-            text.starts_with("Cilium 1.17.4 is not in kup's table, and even 1.18 is not tested"),
+            text.starts_with("Cilium 1.17.4 is not in kup's data table, and even 1.18 is not tested"),
             "{text}"
         );
     }
@@ -359,9 +363,6 @@ mod tests {
             assert!(text.contains("warning: Calico has an unknown release"), "{text}");
         }
         let text = judge("rancher/mirrored-calico-node@sha256:00", label, "v1.34.2+rke2r1").await;
-        assert!(
-            text.ends_with("not with v1.34, but RKE2 upgrades the add-ons that it has installed"),
-            "{text}"
-        );
+        assert!(text.ends_with("not with v1.34, but RKE2 upgrades the add-ons that it installed"), "{text}");
     }
 }

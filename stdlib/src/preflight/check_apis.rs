@@ -17,8 +17,7 @@ const VERSION: &str = "apiVersion";
 const MARK: char = '\u{10fffc}';
 
 /// The advice for files that cannot be checked.
-pub const RENDER: &str =
-    "correct the file, or check a template after rendering: `helm template CHART | kup check-apis -`";
+pub const RENDER: &str = "fix the file, or render templates first: `helm template CHART | kup check-apis -`";
 
 /// The result for one file.
 #[derive(Debug, Default)]
@@ -52,12 +51,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
     }
     if objects == 0 && findings.named.is_empty() {
-        let hint = "name a folder with manifests: *.yaml, *.yml or *.json";
-        return Err(Failure::last(format!("{} has no object of Kubernetes", path.display())).with_hint(hint));
+        let hint = "specify a directory with manifests: *.yaml, *.yml or *.json";
+        return Err(
+            Failure::last(format!("{} contains no Kubernetes objects", path.display())).with_hint(hint)
+        );
     }
     findings.notes.extend(table_note(to));
-    let summary = format!("{} checked, and {to} serves their APIs", count(objects, "object"));
-    findings.conclude(summary, "change these manifests before the upgrade")
+    let summary = format!("{} checked; none uses an API removed in {to}", count(objects, "object"));
+    findings.conclude(summary, "update these manifests before the upgrade")
 }
 
 /// Returns the newest release whose removals kup knows.
@@ -188,7 +189,7 @@ impl Manifest {
     fn judge(&mut self, at: usize, version: &str, kind: &str, to: Minor) {
         self.objects += 1;
         let gone = removed_apis::find(version, kind, to);
-        self.removed.extend(gone.map(|gone| (at, format!("{kind} of {version} is {}", gone.advice()))));
+        self.removed.extend(gone.map(|gone| (at, format!("{version} {kind} is {}", gone.advice()))));
     }
 
     fn not_checked(&mut self, at: usize, why: &str) {

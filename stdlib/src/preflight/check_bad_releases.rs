@@ -12,12 +12,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 fn judge(to: &Version) -> Result<Note> {
     let mut findings = Findings::default();
-    let mut summary = format!("kup knows no problem of {to} that affects every cluster");
+    let mut summary = format!("{to} has no known bugs that affect every cluster");
     for bad in bugs_of(to) {
-        let text = format!("{to}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
-        let finding = BAD_RELEASE
-            .at(&to.to_string(), &text)
-            .with_hint(format!("name {} or a later release", bad.fixed));
+        let text = format!("{to}: {} (fixed in {}); see {}", bad.what, bad.fixed, bad.source);
+        let finding = BAD_RELEASE.at(&to.to_string(), &text).with_hint(format!("use {} or later", bad.fixed));
         // Without a fix in this minor version, a user can do nothing about a warning.
         if bad.weight != Weight::Refuse && bad.fixed.minor() != to.minor() {
             findings.note(text);

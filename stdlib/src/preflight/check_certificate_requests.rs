@@ -22,23 +22,23 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
             let name = api::name(&request.metadata);
             let signer = &request.spec.signer_name;
-            let text = format!("certificate request {name} of {who} ({signer}) waits for approval");
+            let text = format!("CSR {name} from {who} ({signer}) is pending approval");
             waiting.push(CERTIFICATE_REQUEST.at(name, text));
         }
     };
-    let what = "list the certificate requests";
+    let what = "list the CertificateSigningRequests";
     if let Some(unseen) = listing::each::<CertificateSigningRequest, _>(what, &kube, refuse, note).await? {
         return Ok(Note::from("not checked").with_findings(vec![unseen]));
     }
     if waiting.is_empty() {
-        return Ok("no certificate request waits for approval".into());
+        return Ok("no pending CSRs".into());
     }
 
     let hint =
-        "look at them, then `kubectl certificate approve NAME`, or repair the controller that approves them";
+        "review them and run `kubectl certificate approve NAME`, or fix the controller that approves them";
     if !refuse {
         let findings = Findings { warnings: waiting, ..Findings::default() };
-        return findings.conclude("some certificate requests wait for approval".to_string(), hint);
+        return findings.conclude("some CSRs are pending approval".to_string(), hint);
     }
     Err(Failure { class: Class::Transient, ..Failure::of(waiting) }.with_hint(hint))
 }
@@ -79,9 +79,6 @@ mod tests {
         // The test clock is set to 2026-11-21T12:00:00Z.
         assert!(check("2026-11-21T11:59:30Z", json!({})).await.is_ok());
         let approved = json!({ "conditions": [{ "type": "Approved", "status": "True" }] });
-        assert_eq!(
-            check("2026-11-07T04:00:00Z", approved).await.unwrap(),
-            "no certificate request waits for approval"
-        );
+        assert_eq!(check("2026-11-07T04:00:00Z", approved).await.unwrap(), "no pending CSRs");
     }
 }

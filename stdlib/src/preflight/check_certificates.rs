@@ -7,7 +7,7 @@ use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
 use crate::verb::*;
 
-const AUTHORITY: &str = "an authority is never renewed by kubeadm: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
+const AUTHORITY: &str = "kubeadm does not renew CA certificates: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
 
 /// Implements `check certificates`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -17,13 +17,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kubelets = facts::control_planes(cx).map(|node| of_kubelet(cx, node, left, !renewing));
     try_together(kubelets.collect()).await?.into_iter().for_each(|found| findings.extend(found));
     if renewing {
-        return findings.conclude("looked at kubelet.conf, which kubeadm does not renew".to_string(), "");
+        return findings.conclude("checked kubelet.conf, which kubeadm does not renew".to_string(), "");
     }
     let nodes = cx.inventory.nodes.values().filter(|node| node.control_plane);
     let hosts: Vec<Host> = nodes.map(|node| Host::named(cx, node)).collect();
     let answers = try_together(hosts.iter().map(Certificates::of).collect()).await?;
     if answers.is_empty() {
-        return Ok("no control plane node has certificates of kubeadm".into());
+        return Ok("no control plane node has kubeadm certificates".into());
     }
     judge(&hosts, answers, left, findings)
 }
@@ -51,14 +51,14 @@ fn judge(hosts: &[Host], answers: Vec<Certificates>, left: Duration, mut finding
     }
     if short.is_empty() {
         let first = first
-            .map_or_else(String::new, |(node, first)| format!("; first on {node}: {}", first.remaining()));
-        let whose = if findings.warnings.is_empty() { "" } else { " of kubeadm" };
-        return findings.conclude(format!("no certificate{whose} ends soon{first}"), "");
+            .map_or_else(String::new, |(node, first)| format!("; next on {node}: {}", first.remaining()));
+        let whose = if findings.warnings.is_empty() { "" } else { " kubeadm" };
+        return findings.conclude(format!("no{whose} certificate expires soon{first}"), "");
     }
     let renew = Advice::new("renew the certificates: ", Remedy::run("std/certs-renew", &[]), "");
     let hints = [(authority_ends, AUTHORITY.into()), (other_ends, renew)];
     let hint = Advice::join(hints.iter().filter(|(ends, _)| *ends).map(|(_, hint)| hint));
-    let text = format!("certificates end soon: {}", short.join("; "));
+    let text = format!("certificates expire soon: {}", short.join("; "));
     findings.refuse(nameless(text).with_hint(hint));
     findings.conclude(String::new(), "")
 }
@@ -114,10 +114,10 @@ mod tests {
     #[tokio::test]
     async fn reports_expiring_certificates_with_a_hint() {
         let failure = judge(36 * 3600, 3000 * 86400).await.unwrap_err();
-        assert_eq!(failure.message, "certificates end soon: n1: apiserver 36 hours");
+        assert_eq!(failure.message, "certificates expire soon: n1: apiserver 36 hours");
         assert!(failure.hint.contains("std/certs-renew"));
         let failure = judge(-5, 86400).await.unwrap_err();
-        assert_eq!(failure.message, "certificates end soon: n1: apiserver expired, ca 24 hours");
+        assert_eq!(failure.message, "certificates expire soon: n1: apiserver expired, ca 24 hours");
         assert!(
             failure.hint.contains("never renewed by kubeadm") && failure.hint.contains("std/certs-renew")
         );

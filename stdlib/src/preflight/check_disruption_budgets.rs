@@ -38,7 +38,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let mut budgets = api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await?;
     if budgets.is_empty() {
-        return Ok("no disruption budgets".into());
+        return Ok("no PDBs".into());
     }
     budgets.sort_by(|a, b| a.metadata.namespace.cmp(&b.metadata.namespace));
     let is_drained =
@@ -57,12 +57,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let total = budgets.len();
     let doubted = findings.warnings.len() + findings.notes.len();
     let met = match (total, total.saturating_sub(doubted)) {
-        (1, 1) => "1 budget can be met".to_string(),
-        (total, met) if total == met => format!("{total} budgets can be met"),
-        (total, met) => format!("{met} of {total} budgets can be met at any time"),
+        (1, 1) => "1 PDB can be satisfied".to_string(),
+        (total, met) if total == met => format!("{total} PDBs can be satisfied"),
+        (total, met) => format!("{met} of {total} PDBs can always be satisfied"),
     };
     let met = if short.is_empty() { met } else { format!("{met}; now: {}", short.join(", ")) };
-    findings.conclude(met, "loosen these budgets")
+    findings.conclude(met, "relax these PDBs")
 }
 
 /// Asks the forecast whether a second pod frees some budgets, with the settings of the run or with `surge=true`.
@@ -92,7 +92,7 @@ async fn try_surge(
 
     for SinglePods { name, refusal, .. } in budgets {
         if freed.contains_key(&name) {
-            findings.note(format!("{}; a second pod starts first", refusal.text));
+            findings.note(format!("{}; a surge pod starts first", refusal.text));
         } else if let Some(advice) = freed_with_setting.get(&name) {
             findings.refuse(refusal.with_hint(for_the_run(advice)));
         } else {
@@ -110,8 +110,10 @@ fn refuse_shared(outlooks: &[BudgetOutlook<'_>], findings: &mut Findings) {
     }
     for (namespace, pods) in shared {
         let pods = first_of(&pods, MOST_NAMED);
-        let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
-        findings.refuse(SHARED_BUDGET.at(namespace, text).with_hint("let one budget select a pod, not two"));
+        let text = format!("more than one PDB selects {pods}, so every eviction fails");
+        findings.refuse(
+            SHARED_BUDGET.at(namespace, text).with_hint("make sure that only one PDB selects each pod"),
+        );
     }
 }
 
@@ -130,18 +132,18 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
 
     match budget_operators::of(budget) {
         Some(operator) if outlook.is_lifted => {
-            findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
+            findings.note(format!("PDB {name} {why}; {} {}", operator.name, operator.does));
         }
         Some(operator) => {
-            let text = format!("budget {name} of {} {why}, and there is no other instance", operator.name);
+            let text = format!("PDB {name} of {} {why}, and there is no other instance", operator.name);
             findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
         }
         None => {
             let hint = match budget_operators::owner_of(budget) {
-                Some(owner) => format!("{owner} owns this budget; find out what it waits for").into(),
+                Some(owner) => format!("{owner} manages this PDB; check what it is waiting for").into(),
                 None => spare_one(budget, outlook.expected, outlook.is_counted),
             };
-            let refusal = DISRUPTION_BUDGET.at(&name, format!("budget {name} {why}")).with_hint(hint);
+            let refusal = DISRUPTION_BUDGET.at(&name, format!("PDB {name} {why}")).with_hint(hint);
             if outlook.has_single_pods {
                 single.push(SinglePods { name, refusal, nodes: outlook.nodes });
             } else {
@@ -155,10 +157,10 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
 fn report_stuck(budget: &PodDisruptionBudget, text: String, findings: &mut Findings) {
     let name = api::full_name(&budget.metadata);
     match (budget_operators::of(budget), budget_operators::owner_of(budget)) {
-        (Some(operator), _) => findings.note(format!("budget {name}: {} {}", operator.name, operator.does)),
+        (Some(operator), _) => findings.note(format!("PDB {name}: {} {}", operator.name, operator.does)),
         (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
         (None, None) => {
-            let hint = format!("{ADD_NODE}, or lower the budget while the node is drained");
+            let hint = format!("{ADD_NODE}, or relax the PDB while the node is drained");
             findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(hint));
         }
     }
@@ -219,11 +221,11 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_budgets_that_can_be_met() {
-        assert_eq!(judge(|_| {}).await, "no disruption budgets");
+        assert_eq!(judge(|_| {}).await, "no PDBs");
         let text = judge(|c| budget(c, "web", json!({ "minAvailable": 2 }), 3, 1)).await;
-        assert_eq!(text, "1 budget can be met");
+        assert_eq!(text, "1 PDB can be satisfied");
         let text = judge(|c| budget(c, "web", json!({ "maxUnavailable": "10%" }), 3, 0)).await;
-        assert_eq!(text, "1 budget can be met; now: shop/web needs 2 healthy, has 1");
+        assert_eq!(text, "1 PDB can be satisfied; now: shop/web needs 2 healthy, has 1");
     }
 
     #[tokio::test]
@@ -263,7 +265,7 @@ mod tests {
             assert_eq!(judge(without_controllers(spec)).await, why);
         }
         let text = judge(without_controllers(json!({ "minAvailable": 1 }))).await;
-        assert!(text.starts_with("1 budget can be met"), "{text}");
+        assert!(text.starts_with("1 PDB can be satisfied"), "{text}");
         let failed = |c: &Cluster| {
             budget(c, "web", json!({ "maxUnavailable": 1 }), 0, 0);
             change(c, WEB, |budget| {
@@ -288,7 +290,7 @@ mod tests {
         };
         for expected in [0, 5] {
             assert_eq!(judge(changed(3, expected)).await, "no: budget shop/web wants 3 of 3 pods");
-            let text = "1 budget can be met; now: shop/web allows no eviction until its pods are counted";
+            let text = "1 PDB can be satisfied; now: shop/web allows no eviction until its pods are counted";
             assert_eq!(judge(changed(2, expected)).await, text);
         }
     }
@@ -305,10 +307,10 @@ mod tests {
         assert!(check(&cx).await.is_err());
         let all = cx.inventory.clone();
         Arc::make_mut(&mut cx.inventory).only = vec!["w2".into()];
-        assert_eq!(check(&cx).await.unwrap(), "1 budget can be met");
+        assert_eq!(check(&cx).await.unwrap(), "1 PDB can be satisfied");
         cx.inventory = all;
         Arc::make_mut(&mut cx.inventory).excluded = vec!["w1".into()];
-        assert_eq!(check(&cx).await.unwrap(), "1 budget can be met");
+        assert_eq!(check(&cx).await.unwrap(), "1 PDB can be satisfied");
     }
 
     #[tokio::test]
@@ -319,10 +321,7 @@ mod tests {
         })
         .await;
         let pods = "pod shop/web-1 (all, web), pod shop/web-2 (all, web), pod shop/web-3 (all, web)";
-        assert_eq!(
-            text,
-            format!("no: more than one disruption budget selects {pods}: no eviction can succeed")
-        );
+        assert_eq!(text, format!("no: more than one PDB selects {pods}, so every eviction fails"));
     }
 
     fn of_operator(cluster: &Cluster, api: &str, selected: &str) {
@@ -384,14 +383,14 @@ mod tests {
         assert_eq!(
             judge(needs(2)).await,
             "0 of 1 budgets can be met at any time; warning: the drain of w1 cannot end: no other node can take 3 pods of \
-             budget shop/web, which needs 2 healthy of 3. To do: add a node that can run them, or lower the budget while the node is drained"
+             budget shop/web, which needs 2 healthy of 3. To do: add a node that can run them, or relax the PDB while the node is drained"
         );
     }
 
     #[tokio::test]
     async fn ignores_pods_that_a_drain_leaves() {
         let log = json!({ "maxUnavailable": 0, "selector": { "matchLabels": { "app": "log" } } });
-        assert_eq!(judge(|c| budget(c, "log", log, 1, 0)).await, "1 budget can be met");
+        assert_eq!(judge(|c| budget(c, "log", log, 1, 0)).await, "1 PDB can be satisfied");
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     if let Some(Failure { message, hint, output, .. }) = losses.refusal() {
         return Err(Failure::of(vec![nameless(message).with_hint(hint)]).with_output(output));
     }
-    Ok(format!("a drain may evict the pods of {}", count(nodes.len(), "node")).into())
+    Ok(format!("all pods on {} can be evicted", count(nodes.len(), "node")).into())
 }
 
 /// Implements `check drains`.
@@ -54,7 +54,8 @@ pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     stopped.into_iter().for_each(|(_, finding)| findings.refuse(finding));
     warn_of_blocked(&drains, &mut findings);
     for node in cordoned(cx, &drains) {
-        let text = format!("{node} is cordoned, and takes no new pods during and after the upgrade");
+        let text =
+            format!("{node} is already cordoned, and stays unschedulable during and after the upgrade");
         findings.warn(nameless(text).with_hint(format!("kubectl uncordon {node}")));
     }
     unknown.into_iter().for_each(|why| findings.warn(nameless(format!("the forecast is incomplete: {why}"))));

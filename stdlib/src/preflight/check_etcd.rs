@@ -46,7 +46,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let lacking = if is_of_kubeadm { without_snapshot_tool(cx, &etcd, &known).await? } else { Vec::new() };
     if !lacking.is_empty() {
         let text = format!(
-            "neither the image of etcd nor {} has etcdutl, so kup cannot test or restore a snapshot",
+            "etcdutl is neither in the etcd image nor on {}, so kup cannot verify or restore a snapshot",
             lacking.join(", ")
         );
         findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
@@ -57,18 +57,17 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let patches = if is_of_kubeadm { Some(patched.as_slice()) } else { None };
     let upgrade = Upgrade { to: to.as_ref(), pinned: pinned.as_deref(), last: last.as_ref(), patches };
     releases::judge(&mut findings, &status.version, members, upgrade);
-    let summary = format!("{} of etcd {} well{place}", count(members, "member"), status.version);
+    let summary = format!("{} healthy ({}{place})", count(members, "etcd member"), status.version);
     findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })
 }
 
 /// Returns the result for a cluster in which kup knows no host of etcd.
 fn without_hosts(cx: &Context) -> Result<Note> {
     if args::is(cx, "unknown", "allow") {
-        return Ok("kup knows no host that runs etcd, and saves nothing".into());
+        return Ok("no etcd hosts are known, so no snapshot is taken".into());
     }
-    let hint = "give its hosts the role `etcd` in a hosts file, with `--hosts FILE`; or save it yourself, and allow it";
-    Err(Failure::of(vec![ETCD_UNKNOWN.here("kup knows no host that runs the cluster's etcd")])
-        .with_hint(hint))
+    let hint = "list them with the role `etcd` in a hosts file (`--hosts FILE`), or take a snapshot yourself and add `--set unsaved=allow`";
+    Err(Failure::of(vec![ETCD_UNKNOWN.here("the cluster's etcd hosts are unknown")]).with_hint(hint))
 }
 
 /// Returns the finding for an etcd that has more or fewer members than kup knows hosts.
@@ -77,8 +76,9 @@ fn members_differ(listed: &[ListedMember], known: &[&Node]) -> Finding {
     let names: Vec<&str> = listed.iter().map(|member| member.name.as_str()).collect();
     let hosts: Vec<&str> = known.iter().map(|node| node.name.as_str()).collect();
     let hosts = format!("{} of their hosts ({})", hosts.len(), hosts.join(", "));
-    let text = format!("etcd has {members} members ({}), and kup knows {hosts}", names.join(", "));
-    let hint = "give every host of a member the role `etcd` in the hosts file, or remove the member that has no host";
+    let text = format!("etcd has {members} members ({}), but kup knows {hosts}", names.join(", "));
+    let hint =
+        "list every etcd host with the role `etcd` in the hosts file, or remove the member that has no host";
     ETCD_MEMBERS.here(text).with_hint(hint)
 }
 
@@ -153,9 +153,9 @@ mod tests {
             judge(&two, &["e1"], &[]).await,
             "no: etcd has 2 members (e1, e2), and kup knows 1 of their hosts (e1)"
         );
-        assert_eq!(judge(&two, &[], &[]).await, "no: kup knows no host that runs the cluster's etcd");
+        assert_eq!(judge(&two, &[], &[]).await, "no: the cluster's etcd hosts are unknown");
         let allow = [("unknown", Value::Word("allow".into()))];
-        assert_eq!(judge(&two, &[], &allow).await, "kup knows no host that runs etcd, and saves nothing");
+        assert_eq!(judge(&two, &[], &allow).await, "no etcd hosts are known, so no snapshot is taken");
     }
 
     #[tokio::test]

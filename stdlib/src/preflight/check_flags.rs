@@ -33,8 +33,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
         in_manifests.extend(texts);
         if kubelet.is_outdated() {
-            let text = "the unit of the kubelet has changed on disk, and systemd still shows the old flags";
-            let hint = "run `systemctl daemon-reload` there, and check again";
+            let text = "the kubelet unit changed on disk, but systemd still shows the old flags";
+            let hint = "run `systemctl daemon-reload` on the node, then check again";
             findings.warn(REMOVED_FLAG.on(node, text).with_hint(hint));
         }
     }
@@ -46,11 +46,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.against.extend(texts.map(|text| format!("{text}: {place}")));
     }
     findings.notes.extend(TABLE.dated.note("removed flags", to));
-    let count = all.len();
-    let summary = format!(
-        "no component of {count} nodes has a flag that {to} does not know, as far as kup's table goes"
-    );
-    findings.conclude(summary, "remove them first: from the ClusterConfiguration with `kup run std/kubeadm-config --set from=FILE --set omitted=keep` and `value: null` for a flag, from all other places there")
+    let summary = format!("no flags known to be removed in {to} found on {}", count(all.len(), "node"));
+    findings.conclude(summary, "remove them first. For the ClusterConfiguration, use `kup run std/kubeadm-config --set from=FILE --set omitted=keep` with `value: null` for a flag; edit other files on the node")
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.
@@ -86,7 +83,7 @@ fn of_static_pods(facts: &Facts, to: Minor) -> Vec<String> {
 fn of_file(component: &str, text: &str, flags: &Flags, to: Minor) -> Vec<String> {
     let versions: Vec<&str> = settings::values(text, "apiVersion").collect();
     let mut found =
-        gone(&TABLE.version, &versions, &format!("{component} has a configuration of the version"), to);
+        gone(&TABLE.version, &versions, &format!("{component} uses the configuration version"), to);
     if component == "kube-scheduler" {
         let file = document::object(text).unwrap_or_default();
         let profiles = file["profiles"].as_array().into_iter().flatten();
@@ -105,7 +102,7 @@ fn of_file(component: &str, text: &str, flags: &Flags, to: Minor) -> Vec<String>
     let has_gate = flags::switches(flags, GATES).any(|switch| switch == (gate.as_str(), true));
     if has_old_kms && to >= *since && !has_gate {
         let needs = format!("the feature gate {gate}=true since {since}");
-        found.push(format!("{component} has a provider of KMS v1, which needs {needs}"));
+        found.push(format!("{component} uses a KMS v1 provider, which needs {needs}"));
     }
     found
 }

@@ -48,23 +48,23 @@ async fn search(cx: &Context, refuses: bool) -> Result<Note> {
                 let [version, kind] =
                     ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap_or_default());
                 if let Some(gone) = removed_apis::find(version, kind, to) {
-                    let text = format!("release {name} has a {kind} of {version}, {}", gone.advice());
+                    let text = format!("release {name} contains a {version} {kind}, {}", gone.advice());
                     findings.put(refuses, HELM_RELEASE.at(&name, text));
                 }
             }
         })
         .await?;
     if !is_listed {
-        return Ok("kup may not list Secrets, so it has not seen the Helm releases".into());
+        return Ok("kup is not allowed to list Secrets, so Helm releases were not checked".into());
     }
 
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
     let summary = match releases {
-        0 => "Helm keeps no release here".to_string(),
-        1 => format!("the only Helm release uses no API that {to} has removed"),
-        many => format!("{many} Helm releases use no API that {to} has removed"),
+        0 => "no Helm releases".to_string(),
+        1 => format!("the only Helm release uses no APIs removed in {to}"),
+        many => format!("{many} Helm releases use no APIs removed in {to}"),
     };
-    findings.conclude(summary, "upgrade the chart, or let the plugin `helm mapkubeapis` change Helm's records, before you upgrade the cluster")
+    findings.conclude(summary, "before you upgrade the cluster, upgrade the chart or fix the release with the `helm mapkubeapis` plugin")
 }
 
 /// Returns the manifest of a release. Helm stores it as JSON, compressed with gzip and encoded in

@@ -42,7 +42,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     let main = text(&kept, "/imageRepository").unwrap_or(DEFAULT);
     if let Some(wanted) = wanted.filter(|wanted| *wanted != main) {
-        let text = format!("kubeadm pulls from {main}, and not from {wanted}");
+        let text = format!("kubeadm pulls from {main}, not from {wanted}");
         findings.refuse(IMAGE_REGISTRY.at(main, text));
     }
     retired_registries(&kept, to, &mut findings);
@@ -54,8 +54,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let answer = registry::ask_for_upgrade(&Host::named(cx, node), &kept, &versions).await?;
         findings.notes.extend(answer.note);
         findings.against.extend(answer.missing.into_iter().map(|image| match image.ends_with("/coredns") {
-            true => format!("there is no {image}: a copy of {DEFAULT} has it one folder deeper, which dns.imageRepository names"),
-            false => format!("there is no {image}"),
+            true => format!("image {image} not found: mirrors of {DEFAULT} have it one level deeper; set dns.imageRepository to that path"),
+            false => format!("image {image} not found"),
         }));
     }
     for (place, what) in [("/etcd/local/imageTag", "etcd"), ("/dns/imageTag", "CoreDNS")] {
@@ -67,7 +67,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.notes.extend(TABLE.dated.note("registries", to));
     findings.conclude(
         format!("images come from {main}"),
-        "copy the images to the registry: `kup doc air-gap`. Or name another one as imageRepository in the ClusterConfiguration: `kup run std/kubeadm-config --set from=FILE --set omitted=keep`",
+        "copy the images to the registry: `kup doc air-gap`. Or set a different imageRepository in the ClusterConfiguration: `kup run std/kubeadm-config --set from=FILE --set omitted=keep`",
     )
 }
 
@@ -77,7 +77,7 @@ fn retired_registries(cluster: &Json, to: Minor, findings: &mut Findings) {
         let Some(from) = text(cluster, &format!("{place}/imageRepository")) else { continue };
         if let Some(RetiredRegistry { last, source, .. }) = retired(from).filter(|old| old.last < to) {
             let text = format!(
-                "{what} from {from}, which has no images of {to}: its last were of {last}; see {source}"
+                "{what} from {from}, which has no {to} images (the last are for {last}); see {source}"
             );
             findings.refuse(IMAGE_REGISTRY.at(from, text));
         }
@@ -93,11 +93,11 @@ fn sandbox_notes(kubelets: &[Kubelet], wanted: Option<&str>) -> Vec<String> {
     }
     let note = |(image, nodes): (&str, Vec<&str>)| {
         let why = match retired(image) {
-            Some(old) => format!("may disappear from there; use the one of {}", old.instead),
-            None if !image.starts_with(&format!("{}/", wanted?)) => "the mirror does not have".to_string(),
+            Some(old) => format!("may be removed from that registry; use the image from {}", old.instead),
+            None if !image.starts_with(&format!("{}/", wanted?)) => "is not from the mirror".to_string(),
             None => return None,
         };
-        Some(format!("{}: pods are started with {image}, which {why}", nodes.join(", ")))
+        Some(format!("{}: the sandbox image is {image}, which {why}", nodes.join(", ")))
     };
     sandboxes.into_iter().filter_map(note).collect()
 }

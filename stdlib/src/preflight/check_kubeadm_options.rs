@@ -123,11 +123,11 @@ fn old_cgroups(cx: &Context, to: &Version) -> Option<Finding> {
         cx.inventory.nodes.values().filter(|node| !node.outside_cluster && node.kubelet.as_ref() != Some(to));
     let places: Vec<String> =
         nodes.filter(|node| has_old_cgroups(node, to.minor())).map(|node| node.name.clone()).collect();
-    let text = format!("control groups v1, with which kubeadm {to} stops at its check {SYSTEM}");
+    let text = format!("cgroups v1 is in use, which fails the {SYSTEM} preflight check of kubeadm {to}");
     let other = format!(", or add `--set ignore_preflight_errors={SYSTEM}`");
     let hint =
         Advice::new("move these nodes to cgroups v2 with ", Remedy::run("std/cgroups-v2", &[]), &other);
-    let never = "kubeadm would stop after the first changes".to_string();
+    let never = "kubeadm would fail partway through the upgrade".to_string();
     (!places.is_empty()).then(|| Finding { places, never, ..CGROUPS.on("", text).with_hint(hint) })
 }
 
@@ -140,9 +140,9 @@ fn wrong_socket(node: &LiveNode) -> Option<Finding> {
     let usual = &Runtime::named(name).filter(|_| asked.name != name)?.socket;
 
     let node = &node.name;
-    let text = format!("{node}: its kubelet uses {name}, and kubeadm would ask {socket}");
+    let text = format!("{node}: its kubelet uses {name}, but kubeadm would connect to {socket}");
     let hint = format!(
-        "name the socket of {name} to kubeadm: `kubectl annotate node {node} --overwrite kubeadm.alpha.kubernetes.io/cri-socket={usual}`"
+        "point kubeadm to the {name} socket: `kubectl annotate node {node} --overwrite kubeadm.alpha.kubernetes.io/cri-socket={usual}`"
     );
     Some(nameless(text).with_hint(hint))
 }
@@ -169,10 +169,10 @@ fn judge(
             findings.warn(newer(name, now, then, to, can_skip));
         }
         if !lost.is_empty() && (spared.is_none() || !can_skip) {
-            let text = format!("kubeadm {to} overwrites these changes of {name}: {}", lost.join(", "));
-            let mut hint = "make the changes again after the upgrade".to_string();
+            let text = format!("kubeadm {to} overwrites these changes to {name}: {}", lost.join(", "));
+            let mut hint = "reapply the changes after the upgrade".to_string();
             if to.minor >= *since {
-                hint += &format!(", or keep them in a patch `{patch}.yaml` (`--set patches=FOLDER`)");
+                hint += &format!(", or keep them in a patch `{patch}.yaml` (`--set patches=DIR`)");
             }
             if can_skip {
                 hint += &format!(", or upgrade {name} yourself with skip_phases=addon/{name}");
@@ -183,26 +183,26 @@ fn judge(
             continue;
         }
 
-        let text = format!("the cluster has no {name}, so kup lets kubeadm {to} skip the phase addon/{name}");
+        let text = format!("the cluster has no {name}, so kup skips the addon/{name} phase of kubeadm {to}");
         let disabled = match reads_disabled {
             true => format!("`{part}: {{ disabled: true }}` in the ClusterConfiguration, or "),
             false => String::new(),
         };
-        let hint = format!("if it was removed on purpose: {disabled}skip_phases=addon/{name}");
+        let hint = format!("if it was removed on purpose, set {disabled}skip_phases=addon/{name}");
         findings.warn(REMOVED_ADDON.at(name, text).with_hint(hint));
     }
     findings.notes.extend(options::note(to.minor()));
-    findings.conclude(format!("kubeadm {to} takes the options"), "")
+    findings.conclude(format!("kubeadm {to} supports the options"), "")
 }
 
 /// Returns the warning for an add-on whose image has a newer tag than that of kubeadm.
 fn newer(name: &str, now: &str, then: &str, to: &Version, can_skip: bool) -> Finding {
     let effect = if can_skip {
-        format!("kup keeps it, and skips the phase addon/{name}")
+        format!("kup keeps it, and skips the addon/{name} phase")
     } else {
-        "kubeadm stops at its preflight checks".to_string()
+        "kubeadm's preflight checks will fail".to_string()
     };
-    let text = format!("{name} has the image {now}, and kubeadm {to} has only {then}: {effect}");
+    let text = format!("{name} runs image {now}, but kubeadm {to} ships the older {then}: {effect}");
     let hint = format!("upgrade {name} yourself, or set its image back to {then} before the upgrade");
     CHANGED_ADDON.at(name, text).with_hint(hint)
 }
@@ -286,7 +286,7 @@ mod tests {
         let back =
             "the cluster has no kube-proxy, so kup lets kubeadm v1.34.2 skip the phase addon/kube-proxy";
         assert!(check("v1.34.2", json!({}), &[], [false, true]).unwrap().contains(back));
-        let well = "kubeadm v1.34.2 takes the options";
+        let well = "kubeadm v1.34.2 supports the options";
         assert_eq!(check("v1.34.2", json!({}), &["addon/kube-proxy"], [false, true]).unwrap(), well);
         let disabled = json!({ "proxy": { "disabled": true } });
         assert_eq!(check("v1.34.2", disabled.clone(), &[], [false, true]).unwrap(), well);
@@ -329,7 +329,7 @@ mod tests {
             "{text}"
         );
         for keeps in [("skip_phases", list("addon/coredns")), ("patches", Value::Text("/p".into()))] {
-            assert_eq!(on("v2", "v1.34.2", &[keeps]).await.unwrap(), "kubeadm v1.34.2 takes the options");
+            assert_eq!(on("v2", "v1.34.2", &[keeps]).await.unwrap(), "kubeadm v1.34.2 supports the options");
         }
     }
 

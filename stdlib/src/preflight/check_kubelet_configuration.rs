@@ -22,11 +22,13 @@ const RESOLVED_FILE: &str = "/run/systemd/resolve/resolv.conf";
 const RESOLV_CONF: &str = "resolvConf";
 const SOCKET: &str = "containerRuntimeEndpoint";
 
-const HINT: &str = "keep such settings: in the configuration of the cluster what all kubelets have (`kup run \
-    std/kubeadm-config --set from=FILE --set omitted=keep`), in a folder of kubeadm's patches on the node what differs; or accept the loss";
+const HINT: &str = "move shared settings to the cluster's KubeletConfiguration (`kup run \
+    std/kubeadm-config --set from=FILE --set omitted=keep`) and per-node settings to a kubeadm patches \
+    directory, or accept losing them";
 
-const KEEP: &str = "keep this setting: in the configuration of the cluster (`kup run std/kubeadm-config --set from=FILE --set omitted=keep`), or \
-    in a patch `kubeletconfiguration.yaml` on the node (`--set patches=FOLDER`)";
+const KEEP: &str = "move this setting to the cluster's KubeletConfiguration (`kup run std/kubeadm-config \
+    --set from=FILE --set omitted=keep`), or to a `kubeletconfiguration.yaml` patch on the node (`--set \
+    patches=DIR`)";
 
 /// Implements `check kubelet configuration`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -35,11 +37,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let Some(kept) = KUBELET.find(&kube).await? else {
         refuse_other_clusters(&kube).await?;
-        return Ok("kubeadm keeps no configuration of kubelets in this cluster".into());
+        return Ok("the cluster has no kubeadm-managed KubeletConfiguration".into());
     };
     let next = upload_configuration::next(cx, &KUBELET, &kept).await?;
     if next.as_ref().is_some_and(|next| *next == kept.value) {
-        return Ok("no kubelet is configured anew: the KubeletConfiguration stays as it is".into());
+        return Ok("the KubeletConfiguration is unchanged, so no kubelet is reconfigured".into());
     }
     let only = args::node(cx, "node");
     let is_meant =
@@ -62,8 +64,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let checks = all.iter_mut().map(|kubelet| kubelet_certificate::check(cx, kubelet, SOON, true));
         try_together(checks.collect()).await?.into_iter().for_each(|found| findings.extend(found));
     }
-    findings
-        .conclude(format!("the kubelets of {} nodes are as kubeadm would configure them", all.len()), HINT)
+    findings.conclude(
+        format!("the kubelet configuration on {} matches kubeadm's", count(all.len(), "node")),
+        HINT,
+    )
 }
 
 /// Reports the settings that a kubelet would lose.
@@ -73,7 +77,7 @@ fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool
     let used = kubelet.path(Holds::Configuration);
     if used != file {
         let text = format!(
-            "the kubelet reads {used}, so it does not get the configuration that kubeadm writes to {file}"
+            "the kubelet reads {used}, so it ignores the configuration that kubeadm writes to {file}"
         );
         return findings.warn(LOST_FLAG.on(node, text).with_hint(format!("maintain {used} yourself")));
     }
@@ -97,7 +101,9 @@ fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool
             && !is_overridden(key)
             && !["apiVersion", "kind"].contains(&key.as_str())
         {
-            findings.warn(LOST_FLAG.on(node, format!("{file} lacks {key}: {value}: kubeadm would add it")));
+            findings.warn(
+                LOST_FLAG.on(node, format!("{file} does not set {key}: {value}: kubeadm would add it")),
+            );
         }
     }
 
@@ -147,7 +153,7 @@ async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) ->
     {
         patches
             .apply("kubeletconfiguration", &mut wanted)
-            .map_err(|why| Failure::last(format!("{}: {why}", node.name)).with_hint("correct the patch"))?;
+            .map_err(|why| Failure::last(format!("{}: {why}", node.name)).with_hint("fix the patch"))?;
     }
     Ok(wanted)
 }
@@ -184,8 +190,8 @@ fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(
         _ if there == wanted || before == Some(there) => return Vec::new(),
         // kubeadm writes out what is not set: `0s`, `0`, and empty lists. An empty `resolvConf` turns the file off.
         Json::Null if is_unset(there) && path != RESOLV_CONF => return Vec::new(),
-        Json::Null => "which the cluster's configuration does not have: kubeadm would remove it".to_string(),
-        other => format!("and the cluster's configuration {other}: kubeadm would change it"),
+        Json::Null => "which is not in the cluster's configuration: kubeadm would remove it".to_string(),
+        other => format!("but the cluster's configuration has {other}: kubeadm would change it"),
     };
     vec![(path.to_string(), format!("has {path}: {there}, {fate}"))]
 }
@@ -266,7 +272,7 @@ mod tests {
         let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": data });
         fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
         let text = super::check(&fixture.step(&[])).await.unwrap();
-        assert_eq!(text, "kubeadm keeps no configuration of kubelets in this cluster");
+        assert_eq!(text, "the cluster has no kubeadm-managed KubeletConfiguration");
     }
 
     #[tokio::test]
@@ -293,9 +299,9 @@ mod tests {
         assert_eq!(
             text,
             "n1: /var/lib/kubelet/config.yaml has evictionHard.memory.available: \"1Gi\", and the cluster's configuration \"100Mi\": kubeadm \
-             would change it; n1: /var/lib/kubelet/config.yaml has maxPods: 250, which the cluster's configuration does not \
-             have: kubeadm would remove it; n1: /var/lib/kubelet/config.yaml has serializeImagePulls: false, which the cluster's \
-             configuration does not have: kubeadm would remove it"
+             would change it; n1: /var/lib/kubelet/config.yaml has maxPods: 250, which is not in the \
+             cluster's configuration: kubeadm would remove it; n1: /var/lib/kubelet/config.yaml has serializeImagePulls: false, which \
+             is not in the cluster's configuration: kubeadm would remove it"
         );
         assert!(check(&edited, "allow", None).await.unwrap().contains("warning: n1: "));
         assert!(check(&format!("{well}maxPods: 250\n"), "refuse", Some("maxPods: 250")).await.is_ok());

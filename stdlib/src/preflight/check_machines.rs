@@ -140,21 +140,20 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     clocks(&all, &mut findings);
     duplicate_machine_ids(&all, &mut findings);
-    findings.notes.extend(TABLE.dated.note("what machines must have", to));
+    findings.notes.extend(TABLE.dated.note("node requirements", to));
     let summary = match all.len() {
-        1 => "1 machine has what it needs".to_string(),
-        many => format!("{many} machines have what they need"),
+        1 => "1 node meets the requirements".to_string(),
+        many => format!("{many} nodes meet the requirements"),
     };
     for warning in &mut findings.warnings {
         if warning.hint.is_empty() {
-            warning.hint = "repair this soon; the upgrade can run".into();
+            warning.hint = "fix this soon; it does not block the upgrade".into();
         }
         if warning.places.len() == all.len() && all.len() > 3 {
             warning.places = vec![ALL_MACHINES.to_string()];
         }
     }
-    findings
-        .conclude(summary, "repair these nodes first: an upgrade would stop halfway or leave them NotReady")
+    findings.conclude(summary, "fix these nodes first; the upgrade would fail partway or leave them NotReady")
 }
 
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
@@ -194,22 +193,22 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     let is_short = |signal: &str, (all, left): (f64, f64)| {
         amount(&threshold(kubelet, signal), all).is_some_and(|least| left < least)
     };
-    let part = |(all, left): (f64, f64)| format!("{:.0} % are left", 100.0 * left / all);
+    let part = |(all, left): (f64, f64)| format!("{:.0}% free", 100.0 * left / all);
     if let Some(room) = of(SPACE, own).filter(|room| is_short("nodefs.available", *room)) {
-        let text = format!("the disk of {own} is nearly full, {}", part(room));
+        let text = format!("the filesystem of {own} is nearly full ({})", part(room));
         findings.refuse(DISK_SPACE.on(node, text));
     }
     if let Some(room) = of(INODES, own).filter(|room| is_short("nodefs.inodesFree", *room)) {
-        let text = format!("the disk of {own} has nearly no inodes, {}", part(room));
+        let text = format!("the filesystem of {own} is low on inodes ({})", part(room));
         findings.refuse(DISK_INODES.on(node, text));
     }
     if let Some(room) = folders.images.as_ref().and_then(|folder| of(SPACE, folder)) {
         if is_short("imagefs.available", room) {
-            let text = format!("the disk of the images is nearly full, {}", part(room));
+            let text = format!("the image filesystem is nearly full ({})", part(room));
             findings.refuse(DISK_SPACE.on(node, text));
         } else if room.1 < IMAGES {
             let left = room.1 / GIB;
-            let text = format!("the images of a new minor need about 2 GiB, and {left:.1} GiB are left");
+            let text = format!("the new images need about 2 GiB, but only {left:.1} GiB is free");
             findings.refuse(DISK_SPACE.on(node, text));
         }
     }
@@ -219,8 +218,9 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     if let Some((size, (_, left))) = copy.filter(|(size, (_, left))| *left < 1.2 * size) {
         let size = size / GIB;
         let left = left / GIB;
-        let text =
-            format!("kubeadm will copy etcd's {size:.1} GiB to {KUBEADM}/tmp, where {left:.1} GiB are left");
+        let text = format!(
+            "kubeadm will copy {size:.1} GiB of etcd data to {KUBEADM}/tmp, but only {left:.1} GiB is free"
+        );
         findings.refuse(ETCD_COPY.on(node, text));
     }
 }
@@ -231,11 +231,9 @@ fn unreadable_thresholds(kubelet: &Kubelet, findings: &mut Findings) {
         let value = threshold(kubelet, signal);
         if amount(&value, 1.0).is_none() {
             let value = value.as_str().map_or_else(|| value.to_string(), failure::printable);
-            let text = format!(
-                "kup cannot read the eviction threshold `{value}` of {signal}, and does not check it"
-            );
-            let hint =
-                "write it like `10%` or `5Gi` in `evictionHard` or `--eviction-hard`; the upgrade can run";
+            let text =
+                format!("kup cannot parse the {signal} eviction threshold `{value}`, so it is not checked");
+            let hint = "use a value such as `10%` or `5Gi` in `evictionHard` or `--eviction-hard`; this does not block the upgrade";
             findings.warn(DISK_SPACE.on(&kubelet.facts.node.name, text).with_hint(hint));
         }
     }
@@ -280,14 +278,14 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
     if has_old_cgroups(node, to) && !kubelet.is_off("fail-cgroupv1", "failCgroupV1") {
         let since = TABLE.cgroup.from;
         let text = format!(
-            "control groups v1, with which a kubelet of {since} and later does not start (failCgroupV1)"
+            "cgroups v1 is in use, and kubelet {since} and later will not start with it (failCgroupV1)"
         );
         let hint = "move these nodes to cgroups v2 with `kup run std/cgroups-v2`. Or set `failCgroupV1: false` for the kubelets with `kup run \
                     std/kubeadm-config --set from=FILE --set omitted=keep`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
         findings.refuse(CGROUPS.on(&node.name, text).with_hint(hint));
     }
     if to >= TABLE.kernel.from && older(&node.kernel, &TABLE.kernel.least) {
-        let text = format!("kernel {}; control groups v2 need {} or later", node.kernel, TABLE.kernel.least);
+        let text = format!("kernel {}; cgroups v2 needs {} or later", node.kernel, TABLE.kernel.least);
         findings.warn(CGROUPS.on(&node.name, text));
     }
 }
@@ -298,10 +296,10 @@ fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
     let is_new = to >= *from && facts.node.kubelet.as_ref().is_none_or(|kubelet| kubelet.minor() < *from);
     if is_new && facts.of(SELINUX_NOW).trim() == "1" {
         let text = format!(
-            "SELinux is enforcing, and from {from} on, pods with different labels may not start if they share a volume"
+            "SELinux is enforcing, and from {from} on, pods with different SELinux labels may fail to start if they share a volume"
         );
         let hint =
-            "give such pods `seLinuxChangePolicy: Recursive`; the `selinux-warning-controller` finds them";
+            "set `seLinuxChangePolicy: Recursive` on such pods; the `selinux-warning-controller` finds them";
         findings.warn(UNNAMED.on(&facts.node.name, text).with_hint(hint));
     }
 }
@@ -317,11 +315,10 @@ fn id_ranges(facts: &Facts, to: Minor, findings: &mut Findings) {
             && facts.of(path).lines().filter_map(end).any(|end| end > u64::from(u32::MAX))
         {
             let text = format!(
-                "the range of kubelet in {path} reaches {}, so a kubelet of {to} does not start",
+                "the kubelet's ID range in {path} reaches {}, so kubelet {to} will not start",
                 u32::MAX
             );
-            let hint =
-                "lower the last number of that line by a multiple of 65536, until the range ends earlier";
+            let hint = "reduce the count (the last field of that line) by a multiple of 65536";
             findings.refuse(ID_RANGE.on(&facts.node.name, text).with_hint(hint));
         }
     }
@@ -354,7 +351,7 @@ fn clocks(all: &[Facts], findings: &mut Findings) {
     for facts in all {
         if let Some(off) = facts.ahead.and_then(|clock| clock_error(clock, median)) {
             let way = if off > 0.0 { "ahead of" } else { "behind" };
-            let text = format!("its clock is {:.1} s {way} the others", off.abs());
+            let text = format!("its clock is {:.1} s {way} the other nodes", off.abs());
             findings.refuse(CLOCK.on(&facts.node.name, text));
         }
     }
@@ -442,7 +439,7 @@ mod tests {
 
     #[tokio::test]
     async fn checks_a_node_with_one_command() {
-        assert_eq!(check(&WELL, "v1.34").await.unwrap(), "1 machine has what it needs");
+        assert_eq!(check(&WELL, "v1.34").await.unwrap(), "1 node meets the requirements");
     }
 
     #[tokio::test]
@@ -464,7 +461,7 @@ mod tests {
     async fn uses_the_eviction_thresholds_of_the_kubelet() {
         const OWN: &str = "evictionHard: { nodefs.available: \"2%\", imagefs.available: 3Gi }\n";
         let machine = Machine { left: 4_000_000_000, config: OWN, ..WELL };
-        assert_eq!(check(&machine, "v1.34").await.unwrap(), "1 machine has what it needs");
+        assert_eq!(check(&machine, "v1.34").await.unwrap(), "1 node meets the requirements");
         let text = check(&Machine { left: 3_000_000_000, ..machine }, "v1.34").await.unwrap_err();
         assert_eq!(text, "n1: the disk of the images is nearly full, 3 % are left");
         let large = Machine { config: "evictionHard: { imagefs.available: 1T }\n", ..WELL };
@@ -488,7 +485,7 @@ mod tests {
         let text = on(flag, &WELL, "v1.34").await.unwrap();
         assert!(text.contains(&warning("much")), "{text}");
         let never = Machine { config: "evictionHard: { nodefs.available: \"100%\" }\n", ..WELL };
-        assert_eq!(check(&never, "v1.34").await.unwrap(), "1 machine has what it needs");
+        assert_eq!(check(&never, "v1.34").await.unwrap(), "1 node meets the requirements");
     }
 
     #[tokio::test]

@@ -22,12 +22,13 @@ const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
 
 const APISERVER: &str = "kube-apiserver";
 
-const HINT: &str = "keep such settings: in the ClusterConfiguration what all nodes have (`kup run std/kubeadm-config \
-    --set from=FILE --set omitted=keep`), in a folder of kubeadm's patches on each control plane node what differs; or \
-    accept the loss";
+const HINT: &str = "move shared settings to the ClusterConfiguration (`kup run std/kubeadm-config --set \
+    from=FILE --set omitted=keep`) and per-node settings to a kubeadm patches directory on each control \
+    plane node, or accept losing them";
 
-const KEEP: &str = "keep this setting: in the ClusterConfiguration (`kup run std/kubeadm-config --set from=FILE --set omitted=keep`), or in a \
-    folder of kubeadm's patches (`--set patches=FOLDER`). If the cluster does not need it, first remove it from the manifest";
+const KEEP: &str = "move this setting to the ClusterConfiguration (`kup run std/kubeadm-config --set \
+    from=FILE --set omitted=keep`), or to a kubeadm patches directory (`--set patches=DIR`). If the \
+    cluster does not need it, remove it from the manifest first";
 
 /// The folder of patches in kubeadm's documentation.
 const USUAL: &str = "/etc/kubernetes/patches";
@@ -52,7 +53,7 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
     )?;
     let next = upload_configuration::next(cx, &CLUSTER, &kept).await?;
     if next.as_ref().is_some_and(|next| *next == kept.value) {
-        return Ok("no static pod is written: the ClusterConfiguration stays as it is".into());
+        return Ok("the ClusterConfiguration is unchanged, so no static pod is rewritten".into());
     }
     let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL).is_empty())).then_some(USUAL);
     let mut report = Report { folder, refuse, kept: kept.value, next, unused, ..Report::default() };
@@ -76,14 +77,14 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
     if let Some(minor) = cx.inventory.version.as_ref().map(|version| version.minor()) {
         findings.notes.extend(TABLE.dated.note("kubeadm's own flags", minor));
     }
-    let summary = format!("the static pods of {} control planes are as kubeadm would write them", all.len());
+    let summary = format!("the static pod manifests on {} match kubeadm's", count(all.len(), "node"));
     findings.conclude(summary, &hint)
 }
 
 /// Returns the finding for a node without the folder of patches.
 fn missing_folder(node: &str, folder: &str) -> Finding {
-    let text = format!("there is no folder {folder}, and kubeadm would stop there");
-    let hint = "create the folder there, with the patches of this node or empty";
+    let text = format!("directory {folder} does not exist, so kubeadm would fail");
+    let hint = "create the directory on that node, even if it stays empty";
     PATCHES.on(node, text).with_hint(hint)
 }
 
@@ -146,7 +147,7 @@ impl Report<'_> {
         let name = facts.node.name.as_str();
         for file in &patches.ignored {
             let text = format!("kubeadm ignores {file}, because it is not named like a patch");
-            let hint = "name the file as kubeadm does, e.g. kube-apiserver0+merge.yaml";
+            let hint = "use kubeadm's naming scheme, such as kube-apiserver0+merge.yaml";
             self.found.warn(PATCHES.on(name, text).with_hint(hint));
         }
         let mut patched = IndexSet::new();
@@ -165,9 +166,8 @@ impl Report<'_> {
     /// Reports the files for an external etcd that a node lacks.
     async fn of_etcd_files(&mut self, cx: &Context, node: &Node) -> Result<()> {
         for file in missing_files(&Host::named(cx, node), &self.kept).await? {
-            let text =
-                format!("there is no {file}, which the ClusterConfiguration names for the external etcd");
-            let hint = "copy the file to this node, or name one that all control plane nodes have";
+            let text = format!("{file} is missing, but the ClusterConfiguration uses it for external etcd");
+            let hint = "copy the file to this node, or use a path that exists on all control plane nodes";
             self.found.refuse(ETCD_FILES.on(&node.name, text).with_hint(hint));
         }
         Ok(())
@@ -183,8 +183,8 @@ impl Report<'_> {
     ) -> Vec<String> {
         let name = facts.node.name.as_str();
         let Some(pod) = document::object(facts.of(component)) else {
-            let broken = LOST_FLAG.on(name, format!("{} is not YAML", manifest::path(component)));
-            self.found.refuse(broken.with_hint("correct the file"));
+            let broken = LOST_FLAG.on(name, format!("{} is not valid YAML", manifest::path(component)));
+            self.found.refuse(broken.with_hint("fix the file"));
             return Vec::new();
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
@@ -193,7 +193,7 @@ impl Report<'_> {
         let then = match written(target, patches) {
             Ok(then) => then,
             Err(why) => {
-                self.found.refuse(PATCHES.on(name, why).with_hint("correct the patch"));
+                self.found.refuse(PATCHES.on(name, why).with_hint("fix the patch"));
                 return Vec::new();
             }
         };
@@ -229,7 +229,7 @@ impl Report<'_> {
         self.with_patches(&match now.get(setting) {
             Some(path) if setting == DATA_FOLDER => format!(
                 "set `etcd.local.dataDir: {path}` with `kubectl -n kube-system edit configmap kubeadm-config`. If the nodes have \
-                 different folders, set the `hostPath` of `etcd-data` in a patch on each node (`--set patches=FOLDER`)"
+                 different directories, set the `hostPath` of `etcd-data` in a patch on each node (`--set patches=DIR`)"
             ),
             Some(_) => KEEP.to_string(),
             None => "remove this setting from the ClusterConfiguration or the patches".to_string(),
@@ -240,7 +240,7 @@ impl Report<'_> {
     fn with_patches(&self, hint: &str) -> Advice {
         match self.unused {
             Some(folder) => Advice::new(
-                &format!("{hint}. These nodes have such a folder: "),
+                &format!("{hint}. These nodes have a patches directory: "),
                 Remedy::set("patches", folder),
                 "",
             ),
@@ -258,7 +258,7 @@ impl Report<'_> {
                 self.patched.keys().map(String::as_str).partition(has_setting);
             for node in without {
                 let text = format!("{folder} does not set {setting}, as it does on {}", with.join(", "));
-                let hint = "add the patch there, unless the nodes are to differ";
+                let hint = "add the patch on that node, unless the difference is intended";
                 self.found.warn(PATCHES.on(node, text).with_hint(hint));
             }
         }
@@ -295,12 +295,12 @@ fn copies(facts: &Facts, findings: &mut Findings) {
         let full_name = format!("{}/{name}", namespace.unwrap_or("default"));
         if is_component(name) && namespace.is_none_or(|namespace| namespace == api::SYSTEM) {
             let text = format!("{path} also runs as a pod, and can replace the {name} that kubeadm writes");
-            let hint = "move copies of manifests to another folder";
+            let hint = "move manifest backups out of the manifests directory";
             findings.refuse(STRAY_MANIFEST.on(&facts.node.name, text).with_hint(hint));
         } else if let Some(first) = known.insert(full_name, path.clone()) {
             let text =
                 format!("{first} and {path} define the same pod, and the kubelet runs only one of them");
-            let hint = "keep the right file, and move the other one to another folder";
+            let hint = "keep the correct file, and move the other one out of the manifests directory";
             findings.warn(STRAY_MANIFEST.on(&facts.node.name, text).with_hint(hint));
         }
     }
@@ -331,13 +331,13 @@ fn differences<'a>(
             Some(new) if name == DATA_FOLDER => {
                 format!("has {name} {value}: kubeadm would change it to {new}")
             }
-            Some(_) => format!("has another value of {name} than kubeadm writes: kubeadm would change it"),
+            Some(_) => format!("has a custom value for {name}: kubeadm would change it"),
             None => format!("has {}, which is {sources}: kubeadm would remove it", shown(name, value)),
         };
         found.push((name.as_str(), true, text));
     }
     for (name, value) in then.iter().filter(|(name, _)| name.starts_with("--") && !now.contains_key(*name)) {
-        found.push((name.as_str(), false, format!("lacks {name}={value}: kubeadm would add it")));
+        found.push((name.as_str(), false, format!("does not set {name}={value}: kubeadm would add it")));
     }
     found
 }
@@ -538,7 +538,7 @@ mod tests {
         report.compare_nodes();
         assert_eq!(
             report.found.conclude("well".into(), "look").unwrap(),
-            "well; warning: cp2: /p does not set --v of etcd, as it does on cp1, cp3. To do: add the patch there, unless the nodes are to differ"
+            "well; warning: cp2: /p does not set --v of etcd, as it does on cp1, cp3. To do: add the patch on that node, unless the difference is intended"
         );
     }
 

@@ -18,7 +18,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for node in all.iter().filter(|node| !left_out.contains(&node.name)) {
         let was_down = cx.inventory.nodes.get(&node.name).is_some_and(|known| !known.ready);
         if was_down && args::has_node(cx, "repairs", &node.name) && cx.inventory.is_chosen(&node.name) {
-            to_repair.extend(health::node::unfit(node).map(|why| format!("{why}; the run begins with it")));
+            to_repair
+                .extend(health::node::unfit(node).map(|why| format!("{why}; the run starts with this node")));
             continue;
         }
         names.push(node.name.as_str());
@@ -40,12 +41,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         // A run that has no work on such a node does not test it.
         for node in all.iter().filter(|node| node.has_regressions && node.broken.is_none()) {
             let text = format!("{} is in service although it failed its last node test", node.name);
-            findings.warn(nameless(text).with_hint("`kup run std/validate` tests it again"));
+            findings.warn(nameless(text).with_hint("retest it with `kup run std/validate`"));
         }
     }
     if let Some((_, first)) = unfit.first() {
         unfit.iter().for_each(|(name, why)| findings.refuse(NODE_NOT_READY.at(name, why.to_string())));
-        let failed = findings.conclude(String::new(), "repair these nodes before you upgrade");
+        let failed = findings.conclude(String::new(), "fix these nodes before you upgrade");
         // The node may become Ready a moment later.
         return failed.map_err(|failure| Failure {
             class: Class::Transient,
@@ -54,16 +55,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         });
     }
 
-    let mut ready = format!("{} ready", count(names.len(), "node"));
+    let mut ready = format!("{} Ready", count(names.len(), "node"));
     if !left_out.is_empty() {
-        ready.push_str(&format!("; left out: {}", left_out.join(", ")));
+        ready.push_str(&format!("; excluded: {}", left_out.join(", ")));
     }
     if !cordoned.is_empty() {
-        ready.push_str(&format!("; cordoned already: {}", cordoned.join(", ")));
+        ready.push_str(&format!("; already cordoned: {}", cordoned.join(", ")));
     }
     to_repair.into_iter().for_each(|text| findings.warn(nameless(text)));
     if silent.lacks_right {
-        findings.warn(nameless(format!("your user lacks {}", heartbeat::MISSING_RIGHT)));
+        findings.warn(nameless(format!("your user needs {}", heartbeat::MISSING_RIGHT)));
     }
     findings.conclude(ready, "")
 }
@@ -85,7 +86,7 @@ mod tests {
         let mut w2 = cluster.get("/api/v1/nodes/w2");
         w2["spec"]["unschedulable"] = json!(true);
         cluster.put("/api/v1/nodes/w2", w2);
-        assert_eq!(check(&cx).await.unwrap(), "3 nodes ready; cordoned already: w2");
+        assert_eq!(check(&cx).await.unwrap(), "3 nodes ready; already cordoned: w2");
     }
 
     #[tokio::test]
@@ -109,7 +110,7 @@ mod tests {
         let mut cx = context(&cluster, "", &[]).await;
         assert_eq!(check(&cx).await.unwrap_err().message, "node w2 has never been Ready");
         cx.inventory = std::sync::Arc::new(cx.inventory.without(&["w2".to_string()]));
-        assert_eq!(check(&cx).await.unwrap(), "1 node ready; left out: w2");
+        assert_eq!(check(&cx).await.unwrap(), "1 node ready; excluded: w2");
     }
 
     #[tokio::test]

@@ -17,8 +17,8 @@ use crate::release::Weight;
 use crate::verb::*;
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
-const OTHER_TOOL: &str = "upgrade these nodes with the tool that set them up; kup replaces a kubelet that is a file only if kubeadm is in the same \
-     folder, and no package `kubelet` is installed";
+const OTHER_TOOL: &str = "upgrade these nodes with the tool that installed them; kup only replaces a \
+     standalone kubelet binary if kubeadm is in the same directory and no `kubelet` package is installed";
 
 /// Implements `check packages`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -53,12 +53,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let class = if is_transient { Class::Transient } else { Class::Final };
     let summary = match nodes.len() {
-        0 => format!("every node is at {version} already"),
-        1 => format!("{version} is in the repository of 1 node"),
-        asked => format!("{version} is in the repositories of {asked} nodes"),
+        0 => format!("all nodes already run {version}"),
+        1 => format!("{version} packages are available on 1 node"),
+        asked => format!("{version} packages are available on {asked} nodes"),
     };
     findings
-        .conclude(summary, "repair the package repository of these nodes, or name another version")
+        .conclude(summary, "fix the package repository on these nodes, or choose a different version")
         .map_err(|failure| Failure { class, busy: busy && is_transient, culprit: absence, ..failure })
 }
 
@@ -97,11 +97,11 @@ async fn unpackaged(host: &Host) -> Result<Option<String>> {
     if let Some(path) = path.filter(|path| path != "/usr/bin/kubelet")
         && if_available(unowned(host, &path).await)?.is_some()
     {
-        return Ok(Some(format!("the kubelet is {path}, which belongs to no package")));
+        return Ok(Some(format!("the kubelet is {path}, which was not installed from a package")));
     }
 
     let installed = Packages::of(host).await?.installed(&["kubelet".to_string()]).await?;
-    Ok(installed.is_empty().then(|| "the kubelet belongs to no package".to_string()))
+    Ok(installed.is_empty().then(|| "the kubelet was not installed from a package".to_string()))
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.
@@ -109,7 +109,7 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
     if host.packages().is_none() {
         let os = host.node.as_ref().map_or("", |node| &node.os);
-        return Ok(missing(format!("kup knows no package manager of {os:?}")));
+        return Ok(missing(format!("no supported package manager for {os:?}")));
     }
 
     let packages = Packages::of(host).await?;
@@ -125,7 +125,7 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
         let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
         let mirror = Remedy::set("mirror", format!("https://pkgs.k8s.io/core:/{channel}:"));
-        Advice::new("name the repositories of this version, or your mirror of them: ", mirror, "")
+        Advice::new("use the repository for this version, or your mirror of it: ", mirror, "")
     });
     let offered = offered.map_err(|failure| match &channel_hint {
         Some(hint) => failure.with_hint(hint),
@@ -137,7 +137,7 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
             // A plan cannot update the index of apt, but a run does.
             let finding = if host.packages() == Some(PackageManager::Apt) {
                 let hint = format!(
-                    "if a repository has this version, run `apt-get update` there; otherwise {}",
+                    "if a repository has this version, run `apt-get update` on the node; otherwise {}",
                     other.hint
                 );
                 PACKAGES_UNKNOWN.on(&host.name, text).with_hint(hint)
@@ -163,13 +163,13 @@ async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> 
         return Ok(None);
     };
     let weight = if ends <= now && key.is_enforced().await? { Weight::Refuse } else { Weight::Note };
-    let verb = if ends <= now { "ended" } else { "ends" };
+    let verb = if ends <= now { "expired" } else { "expires" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));
     Ok(Some((
         weight,
         EXPIRED_KEY.on(&packages.host.name, text).with_hint(Advice::new(
-            "fetch the key again: ",
+            "download the new key: ",
             Remedy::set("key", "fetch"),
             "",
         )),
@@ -203,8 +203,8 @@ impl OfferedVersions {
         let newest = self.0.values().flatten().filter(|known| known.minor() == version.minor()).max();
         let newest = newest.or_else(|| self.0.values().flatten().max());
         Some(match newest {
-            Some(newest) => format!("no packages of {version}; the newest are of {newest}"),
-            None => format!("no packages of {}", version.minor()),
+            Some(newest) => format!("no packages for {version}; the newest is {newest}"),
+            None => format!("no packages for {}", version.minor()),
         })
     }
 }
@@ -301,7 +301,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("hint: repair the package repository of these nodes, or name another version"),
+            text.contains("hint: fix the package repository on these nodes, or choose a different version"),
             "{text}"
         );
     }
@@ -339,7 +339,7 @@ mod tests {
         let fixture = apt("").file(keyring, OVER);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         let ended = format!("no: n1: the signing key in {keyring} ended on 2024-11-02");
-        assert_eq!(text, format!("{ended}; hint: fetch the key again: `--set key=fetch`"));
+        assert_eq!(text, format!("{ended}; hint: download the new key: `--set key=fetch`"));
         let fetch = ("key", Value::Word("fetch".into()));
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", &[fetch]).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
@@ -382,14 +382,17 @@ mod tests {
         let fixture = apt("").says(UNIT, &exec("/usr/local/bin/kubelet")).says(query, there);
         let fixture = fixture.ends("dpkg -S /usr/local/bin/kubelet", 1, "", "no path found matching pattern");
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        let refused = "no: n1: the kubelet is /usr/local/bin/kubelet, which belongs to no package; hint: upgrade these \
+        let refused = "no: n1: the kubelet is /usr/local/bin/kubelet, which was not installed from a package; hint: upgrade these \
                        nodes with the tool that set them up";
         assert!(text.starts_with(refused), "{text}");
         // A binary in the place of the package's, without the package.
         let none = "dpkg-query: no packages found matching kubelet";
         let fixture = apt("").says(UNIT, &exec("/usr/bin/kubelet")).ends(query, 1, "", none);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        assert!(text.starts_with("no: n1: the kubelet belongs to no package; hint: upgrade these"), "{text}");
+        assert!(
+            text.starts_with("no: n1: the kubelet was not installed from a package; hint: upgrade these"),
+            "{text}"
+        );
         let fixture = apt("").says(UNIT, &exec("/usr/bin/kubelet")).says(query, there);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");

@@ -23,8 +23,8 @@ use crate::verb::*;
 const RELIABLE_AFTER: f64 = 24.0 * 3600.0;
 
 /// The hint for objects that are stored in a version that their CRD no longer has.
-const STORE_AGAIN: &str = "add the version to the CRD again (`served: false`), write each object once, and only then remove it: see `Upgrade existing \
-    objects to a new stored version` in the documentation of CRDs";
+const STORE_AGAIN: &str = "add the version back to the CRD (`served: false`), rewrite every object, then \
+    remove it; see `Upgrade existing objects to a new stored version` in the Kubernetes documentation";
 
 /// Implements `check removed apis`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -47,9 +47,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     stored(&kube, refuse, &mut findings).await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
-    let seen_by = count(servers, "apiserver");
-    let summary = format!("{seen_by} saw no client that uses an API that {to} has removed");
-    findings.conclude(summary, "change these clients and manifests first")
+    let seen_by = count(servers, "API server");
+    let summary = format!("{seen_by} saw no requests for APIs removed in {to}");
+    findings.conclude(summary, "update these clients and manifests first")
 }
 
 /// Reads the counters of each API server of kubeadm on its node. Returns the number of servers.
@@ -80,11 +80,11 @@ async fn ask_api(
         kube.request_text(http::Request::get("/metrics").body(Vec::new()).map_err(kube::Error::HttpError)?)
             .await
     };
-    let metrics = api::unless(&[403, 404], "read the metrics of the API", read).await?.unwrap_or_default();
+    let metrics = api::unless(&[403, 404], "read the API server metrics", read).await?.unwrap_or_default();
     if read_counters("the control plane", &metrics, to, now, refuse, findings) {
         return Ok(1);
     }
-    let text = "the API does not show /metrics to kup, so it cannot see who uses which API";
+    let text = "kup cannot read /metrics, so it cannot tell which APIs are in use";
     findings.add(unseen, text.to_string());
     Ok(0)
 }
@@ -115,8 +115,8 @@ fn ask_metrics(facts: &Facts) -> String {
 fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool), findings: &mut Findings) {
     let node = &facts.node.name;
     if !read_counters(node, facts.of("metrics"), to, now, refuse, findings) {
-        let text = "the apiserver does not show its metrics, so kup cannot see who uses which API";
-        let hint = format!("ask there, as root: `{}`", ask_metrics(facts));
+        let text = "kup cannot read the API server's metrics, so it cannot tell which APIs are in use";
+        let hint = format!("run as root on that node: `{}`", ask_metrics(facts));
         findings.put(unseen, NO_METRICS.on(node, text).with_hint(hint));
     }
 }
@@ -140,7 +140,7 @@ fn read_counters(
             let DeprecatedRequest { group, version, resource, removed } = used;
             let api = format!("{group}/{version}/{resource}");
             let text = format!(
-                "{group}/{version} {resource} was asked for at {server}, and is gone since {removed}"
+                "{group}/{version} {resource} was requested from {server}, but is removed in {removed}"
             );
             findings.put(refuse, REMOVED_API.at(&api, text));
         }
@@ -149,7 +149,7 @@ fn read_counters(
     let Some(started) = started else { return false };
     if now - started < RELIABLE_AFTER {
         let hours = ((now - started) / 3600.0).max(0.0);
-        findings.note(format!("the apiserver of {server} has counted for {hours:.0} hours only"));
+        findings.note(format!("the API server metrics on {server} cover only {hours:.0} hours"));
     }
     true
 }
@@ -187,7 +187,7 @@ async fn written(kube: &kube::Client, gone: &Removed, refuse: bool, findings: &m
             Some(Err(kube::Error::Api(status))) if status.code == 404 => continue,
             // `kup rbac` only grants the rights for minor releases whose packages kup knows.
             Some(Err(kube::Error::Api(status))) if status.code == 403 => {
-                findings.note(format!("may not {what}"));
+                findings.note(format!("not allowed to {what}"));
                 continue;
             }
             Some(Err(error)) => return Err(api::failure(&what, &error)),
@@ -209,7 +209,7 @@ async fn written(kube: &kube::Client, gone: &Removed, refuse: bool, findings: &m
         };
         // After an interrupted upgrade, each request can reach an older apiserver, which does not serve this API.
         if !api::pages_unless(&[404], &what, &objects, ListParams::default(), report).await? {
-            findings.note(format!("cannot {what}: an older apiserver does not serve {instead}"));
+            findings.note(format!("cannot {what}: an older API server does not serve {instead}"));
         }
     }
     Ok(())
@@ -238,7 +238,8 @@ async fn stored(kube: &kube::Client, refuse: bool, findings: &mut Findings) -> R
         let known = || crd.spec["versions"].as_array().into_iter().flatten();
         for version in stored.filter(|stored| known().all(|version| version["name"] != *stored)) {
             let name = api::full_name(&crd.metadata);
-            let text = format!("objects of CRD {name} are stored as {version}, which it no longer has");
+            let text =
+                format!("objects of CRD {name} are stored as {version}, which the CRD no longer defines");
             findings.refuse(STORED_VERSION.at(&name, text).with_hint(STORE_AGAIN));
         }
     };
@@ -294,7 +295,7 @@ mod tests {
         assert!(text.starts_with("n1: the apiserver does not show its metrics"), "{text}");
         // The hint fits this finding, and not one about a client.
         let text = check(&fixture(""), "v1.34", "allow").await.unwrap();
-        assert!(text.contains("To do: ask there") && !text.contains("change these clients"), "{text}");
+        assert!(text.contains("To do: ask there") && !text.contains("update these clients"), "{text}");
         // The test clock is set to 1.7952624e9.
         let text =
             check(&fixture("process_start_time_seconds 1.7952514e+09\n"), "v1.34", "refuse").await.unwrap();
@@ -331,7 +332,7 @@ mod tests {
         let missing = json!({ "kind": "Status", "code": 404, "message": "404 page not found" });
         fixture.cluster.answer(path, 404, missing);
         let text = check(&fixture, "v1.34", "refuse").await.unwrap();
-        let note = "note: cannot list the validatingadmissionpolicies: an older apiserver does not serve \
+        let note = "note: cannot list the validatingadmissionpolicies: an older API server does not serve \
                     admissionregistration.k8s.io/v1";
         assert!(text.contains(note), "{text}");
     }
@@ -342,7 +343,10 @@ mod tests {
         let crd = json!({ "metadata": named("", "widgets.shop.io"), "spec": { "versions": [{ "name": "v1" }] }, "status": { "storedVersions": ["v1beta1", "v1"] } });
         fixture.cluster.put("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.shop.io", crd);
         let text = check(&fixture, "v1.34", "allow").await.unwrap_err();
-        assert_eq!(text, "objects of CRD widgets.shop.io are stored as v1beta1, which it no longer has");
+        assert_eq!(
+            text,
+            "objects of CRD widgets.shop.io are stored as v1beta1, which the CRD no longer defines"
+        );
     }
 
     #[test]

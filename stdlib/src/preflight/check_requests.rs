@@ -26,12 +26,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if lacking > 0 {
         let workloads = first_of(&Vec::from_iter(workloads), MOST_NAMED);
         let text =
-            format!("pods without a request for CPU or memory can overload their next node: {workloads}");
+            format!("pods without CPU or memory requests can overload the node they move to: {workloads}");
         findings.add(args::is(cx, "missing", "refuse"), text);
     }
-    let summary = format!("{} of {} that a drain moves have requests", total - lacking, count(total, "pod"));
+    let summary =
+        format!("{} of {} to be evicted have resource requests", total - lacking, count(total, "pod"));
     findings
-        .conclude(summary, "set `resources.requests` of their containers, or add a LimitRange with defaults")
+        .conclude(summary, "set `resources.requests` on their containers, or add a LimitRange with defaults")
 }
 
 /// Returns whether a drain moves a pod. It leaves DaemonSet pods and static pods on the node, and nothing replaces pods that have

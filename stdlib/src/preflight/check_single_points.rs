@@ -20,7 +20,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     let apiservers: Vec<_> = cx.inventory.nodes.values().filter(|node| node.apiserver.is_some()).collect();
     if let [only] = apiservers.as_slice() {
-        let text = format!("the only apiserver is on {}: there is no API while it restarts", only.name);
+        let text = format!("the only API server is on {}: the API is down while it restarts", only.name);
         report("apiserver", text);
     }
     let mut alone: Vec<String> = Vec::new();
@@ -42,16 +42,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let is_dns = |name: &String| name.starts_with("Deployment kube-system/") && name.contains("coredns");
     let (dns, alone): (Vec<String>, _) = alone.into_iter().partition(is_dns);
     if let Some(dns) = dns.first() {
-        let text = format!("{dns} has one replica: names are not resolved while its node is drained");
+        let text = format!("{dns} has one replica: cluster DNS is down while its node is drained");
         report("dns", text);
     }
     if !alone.is_empty() {
-        let text =
-            format!("with one replica, not available while it moves: {}", first_of(&alone, MOST_NAMED));
+        let text = format!(
+            "single-replica workloads are down while they are rescheduled: {}",
+            first_of(&alone, MOST_NAMED)
+        );
         report("workloads", text);
     }
     findings.warnings.extend(unseen_deployments.into_iter().chain(unseen_sets));
-    findings.conclude("looked for single points of failure".to_string(), "give these a second replica")
+    findings.conclude("checked for single points of failure".to_string(), "add a second replica")
 }
 
 #[cfg(test)]
@@ -78,9 +80,9 @@ mod tests {
         let text = check(&cx).await.unwrap();
         assert_eq!(
             text,
-            "looked for single points of failure; note: the only apiserver is on cp1: there is no API while it restarts; note: Deployment \
-             kube-system/coredns has one replica: names are not resolved while its node is drained; note: with one replica, not available \
-             while it moves: StatefulSet shop/db"
+            "checked for single points of failure; note: the only apiserver is on cp1: there is no API while it restarts; note: Deployment \
+             kube-system/coredns has one replica: cluster DNS is down while its node is drained; note: single-replica \
+             workloads are down while they are rescheduled: StatefulSet shop/db"
         );
         let cx = context(&cluster, "", &[("single", Value::Text("refuse".into()))]).await;
         assert!(check(&cx).await.unwrap_err().message.starts_with("the only apiserver is on cp1"));
@@ -95,6 +97,6 @@ mod tests {
         }
         workload(&cluster, "deployments", "kube-system", "coredns", 2);
         let cx = context(&cluster, "", &[("single", Value::Text("refuse".into()))]).await;
-        assert_eq!(check(&cx).await.unwrap(), "looked for single points of failure");
+        assert_eq!(check(&cx).await.unwrap(), "checked for single points of failure");
     }
 }

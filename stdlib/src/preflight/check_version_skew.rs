@@ -35,7 +35,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for name in &cluster.excluded {
         let kubelet = all.nodes.get(name).and_then(|node| node.kubelet.as_ref());
         if let Some(late) = kubelet.and_then(|kubelet| too_old(name, &kubelet.release(), &target.release())) {
-            text.push_str(&format!("; note: {late}, and {name} is left out"));
+            text.push_str(&format!("; note: {late}, and {name} is excluded"));
         }
     }
     if is_kubeadm(&cluster)
@@ -55,15 +55,15 @@ fn old_configuration(cluster: &Inventory, configured: &Version, target: &Version
     let oldest = apiservers(cluster).into_iter().map(|(_, version)| version).min();
     let Some(runs) = oldest.filter(|runs| configured.minor() < runs.minor()) else { return Ok(None) };
     let text =
-        format!("the ConfigMap kubeadm-config has the version {configured}, but the API servers run {runs}");
+        format!("the kubeadm-config ConfigMap has version {configured}, but the API servers run {runs}");
     let hint = format!(
         "set `kubernetesVersion: {runs}` with `kubectl -n kube-system edit configmap kubeadm-config`"
     );
     if configured.minor() < emulation::before(target) {
-        let text = format!("{text}: kubeadm {target} refuses such an old configuration");
+        let text = format!("{text}: kubeadm {target} rejects a configuration this old");
         return Err(VERSION_SKEW.failure(text, hint));
     }
-    Ok(Some(format!("{text}. To do: {hint}")))
+    Ok(Some(format!("{text}. Fix: {hint}")))
 }
 
 /// Marks a failure as a finding that the user cannot accept.
@@ -75,10 +75,12 @@ fn unacceptable(failure: Failure) -> Failure {
 fn same_minor(cluster: &Inventory, target: &Version) -> Result<()> {
     let other = apiservers(cluster).into_iter().find(|(_, version)| version.minor() != target.minor());
     let Some((node, version)) = other else { return Ok(()) };
-    let text =
-        format!("the kube-apiserver of {node} is {version}: {target} is not a patch of {}", version.minor());
+    let text = format!(
+        "kube-apiserver on {node} is {version}: {target} is not a patch release of {}",
+        version.minor()
+    );
     let upgrade = Remedy::run("std/kubeadm-minor", &[("target", &target.to_string())]);
-    Err(Failure::last(text).with_hint(Advice::new("for another minor: ", upgrade, "")))
+    Err(Failure::last(text).with_hint(Advice::new("for a minor upgrade: ", upgrade, "")))
 }
 
 fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<Date>) -> Result<Note> {
@@ -98,9 +100,9 @@ fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<
     let mut found = Vec::new();
     if to.is_prerelease() && !candidates {
         let hint = Advice::new(
-            "name a release, or add ",
+            "use a stable release, or add ",
             Remedy::set("candidates", "allow"),
-            " for a cluster that you can lose",
+            " for a disposable cluster",
         );
         found.push(PRE_RELEASE.here(format!("{target} is a pre-release")).with_hint(hint));
     }
@@ -115,13 +117,13 @@ fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<
     }
     let (_, low) = low;
     let old = low.minor();
-    let hop = if old == to.minor() { "the same minor" } else { "one minor up" };
+    let hop = if old == to.minor() { "a patch upgrade" } else { "a minor upgrade" };
     let notes: String =
         notes(cluster, low, &to, today).iter().map(|note| format!("; note: {note}")).collect();
     // These kubelets are not newer than the target, so the upgrade of the control plane ends this skew.
     let is_late = kubelets.iter().any(|(node, kubelet)| too_new(cluster, node, kubelet, low).is_some());
     let warning = format!(
-        "the control plane on {unfinished} is still {old}, older than the kubelets of workers: upgrade it before them"
+        "the control plane on {unfinished} is still {old}, older than the workers' kubelets; upgrade it first"
     );
     Ok(Note::from(format!("{low} to {target}, {hop}{notes}")).with_warnings(is_late.then_some(warning)))
 }
@@ -131,9 +133,9 @@ fn not_newer(cluster: &Inventory, what: &str, all: &[(&str, Version)], to: &Vers
     let Some((node, version)) = all.iter().find(|(_, version)| *version > to.release()) else {
         return Ok(());
     };
-    let back = "; to go back on purpose, see `kup doc std/rollback-control-plane.kup`";
-    let hint = format!("name a version that is not older{}", if is_kubeadm(cluster) { back } else { "" });
-    Err(Failure::last(format!("the {what} of {node} is {version}, newer than {to}")).with_hint(hint))
+    let back = "; to downgrade, see `kup doc std/rollback-control-plane.kup`";
+    let hint = format!("specify the same or a newer version{}", if is_kubeadm(cluster) { back } else { "" });
+    Err(Failure::last(format!("{what} on {node} is {version}, newer than {to}")).with_hint(hint))
 }
 
 /// Checks that the apiservers are at most one minor release apart.
@@ -141,9 +143,8 @@ fn apart((first, low): &(&str, Version), (last, high): &(&str, Version)) -> Resu
     if high.major == low.major && high.minor - low.minor <= 1 {
         return Ok(());
     }
-    let text = format!(
-        "the kube-apiserver of {first} is {low} and that of {last} is {high}: more than one minor apart"
-    );
+    let text =
+        format!("kube-apiserver is {low} on {first} and {high} on {last}: more than one minor version apart");
     Err(Failure::last(text).with_hint("upgrade the older one first"))
 }
 
@@ -176,7 +177,7 @@ fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<()> {
 fn too_old(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
     let allowed = lag(kubelet.minor());
     (to.minor.saturating_sub(kubelet.minor) > allowed).then(|| {
-        format!("the kubelet of {node} is {kubelet}: too old for {to}, which allows {allowed} minors")
+        format!("kubelet on {node} is {kubelet}: too old for {to}, which allows a skew of {allowed} minor versions")
     })
 }
 
@@ -212,7 +213,7 @@ fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<()
 fn too_new(cluster: &Inventory, node: &str, kubelet: &Version, apiserver: &Version) -> Option<Finding> {
     let own = cluster.nodes.get(node).and_then(|node| node.apiserver.as_ref()).map(Version::release);
     let bound = own.as_ref().unwrap_or(apiserver);
-    let text = format!("the kubelet of {node} is {kubelet}, newer than the apiserver, which is {bound}");
+    let text = format!("kubelet on {node} is {kubelet}, newer than the API server ({bound})");
     (kubelet.minor() > bound.minor()).then(|| KUBELET_TOO_NEW.at(node, text))
 }
 
@@ -224,38 +225,40 @@ fn advice(cluster: &Inventory, kubelets: &[(&str, Version)], oldest: &Version, n
         |(node, _): &&(&str, Version)| cluster.nodes.get(*node).is_some_and(|node| node.control_plane);
     let (servers, workers) = kubelets.iter().partition::<Vec<_>, _>(is_server);
     if workers.is_empty() || !workers.iter().all(is_too_new) {
-        let hint = "drain the node and install the kubelet of the apiserver's minor again; hold its packages";
+        let hint =
+            "drain the node, downgrade the kubelet to the API server's minor version, and hold its packages";
         return hint.to_string();
     }
     // `std/rollback-worker` leaves control plane nodes as they are.
     let playbook = if servers.iter().any(is_too_new) { "rollback-control-plane" } else { "rollback-worker" };
     let (such_as, back) = match is_kubeadm(cluster) {
         true => (", such as std/kubeadm-minor", format!(": `kup run std/{playbook} --set to={oldest}`")),
-        false => ("", format!(", install {oldest} again on their nodes")),
+        false => ("", format!(", reinstall {oldest} on their nodes")),
     };
     format!(
         "the control plane is older than all workers, for example because it was restored: to upgrade it, accept this in an \
-         upgrade of the whole cluster{such_as}; to take the kubelets back{back}"
+         upgrade of the whole cluster{such_as}; to downgrade the kubelets{back}"
     )
 }
 
 /// Returns notes for the user that do not stop the upgrade.
 fn notes(cluster: &Inventory, low: &Version, to: &Version, today: Option<Date>) -> Vec<String> {
     let Some(release) = RELEASES.of(to.minor()) else {
-        return vec![format!("kup's table ends before {} ({})", to.minor(), RELEASES.known_until)];
+        return vec![format!("kup's release data ends before {} ({})", to.minor(), RELEASES.known_until)];
     };
     let mut notes = Vec::new();
     if let Some(candidate) = &release.candidate {
         notes.push(format!("kup knows {} only up to {candidate}", to.minor()));
     }
     if let Some(eol) = release.eol.filter(|eol| today.is_some_and(|today| today > *eol)) {
-        notes.push(format!("{} is out of support since {eol}", to.minor()));
+        notes.push(format!("{} reached end of life on {eol}", to.minor()));
     }
     // kubeadm does not upgrade an etcd that it did not set up.
     let stacked = cluster.nodes.values().any(|node| node.stacked() && node.apiserver.is_some());
     let from = RELEASES.of(low.minor()).filter(|from| stacked && from.etcd_minor() != release.etcd_minor());
-    notes
-        .extend(from.map(|from| format!("etcd goes from {} to {}", from.etcd_minor(), release.etcd_minor())));
+    notes.extend(
+        from.map(|from| format!("etcd is upgraded from {} to {}", from.etcd_minor(), release.etcd_minor())),
+    );
     notes
 }
 
@@ -384,7 +387,7 @@ mod tests {
             assert!(older.starts_with("the control plane is older than all workers"), "{older}");
             assert!(older.ends_with("install v1.33.7 again on their nodes"), "{older}");
             assert!(!older.contains("std/"), "{older}");
-            assert_eq!(hint("v1.33.7", "v1.33.6"), "name a version that is not older");
+            assert_eq!(hint("v1.33.7", "v1.33.6"), "specify the same or a newer version");
         }
     }
 
@@ -410,15 +413,18 @@ mod tests {
         let nodes = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.13 v1.32.13", "cp3 v1.33.4 v1.33.4", "w1 - v1.33.4"];
         assert_eq!(
             check(&nodes, "v1.33.4", false),
-            "v1.32.13 to v1.33.4, one minor up; warning: the control plane on cp2 is still v1.32, older than the \
-             kubelets of workers: upgrade it before them"
+            "v1.32.13 to v1.33.4, one minor up; warning: the control plane on cp2 is still v1.32, older \
+             than the workers' kubelets; upgrade it first"
         );
     }
 
     #[test]
     fn an_unknown_release_is_a_note() {
         let new = check(&["cp1 v1.38.0 v1.38.0"], "v1.39.0", false);
-        assert_eq!(new, "v1.38.0 to v1.39.0, one minor up; note: kup's table ends before v1.39 (2026-12-28)");
+        assert_eq!(
+            new,
+            "v1.38.0 to v1.39.0, one minor up; note: kup's release data ends before v1.39 (2026-12-28)"
+        );
         let old = check(&["cp1 v1.30.0 v1.30.0"], "v1.31.2", false);
         assert_eq!(old, "v1.30.0 to v1.31.2, one minor up; note: v1.31 is out of support since 2025-11-11");
     }

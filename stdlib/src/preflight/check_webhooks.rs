@@ -8,7 +8,7 @@ use crate::verb::*;
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (findings, webhooks, has_dead) = findings(&api::client(&cx.ports)?).await?;
     let summary = match webhooks {
-        0 => "there are no admission webhooks".to_string(),
+        0 => "no admission webhooks".to_string(),
         _ if has_dead => "no pod needs a webhook that is down".to_string(),
         _ => "all required admission webhooks have ready endpoints".to_string(),
     };

@@ -18,6 +18,6 @@ pub(super) async fn each<K: api::Kind, T: api::Listed>(
         return Ok(None);
     }
 
-    let text = format!("kup may not {what}, so this check is incomplete");
-    Ok(Some(nameless(text).with_hint("apply the output of `kup rbac` again")))
+    let text = format!("kup is not allowed to {what}, so this check is incomplete");
+    Ok(Some(nameless(text).with_hint("reapply the output of `kup rbac`")))
 }

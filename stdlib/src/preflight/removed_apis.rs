@@ -50,8 +50,8 @@ impl Removed {
     /// Returns the release that removed the API, and its replacement.
     pub(crate) fn advice(&self) -> String {
         match &self.instead {
-            Some(instead) => format!("gone since {}, use {instead}", self.removed),
-            None => format!("gone since {} without a successor", self.removed),
+            Some(instead) => format!("removed in {}; use {instead}", self.removed),
+            None => format!("removed in {} with no replacement", self.removed),
         }
     }
 }

@@ -50,22 +50,22 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     let node = &facts.node;
     let lacks = |tool: &str| facts.of(MISSING).lines().any(|line| line == tool);
     let missing = |tool: &str, purpose: &str| {
-        let hint = "install the missing programs in a folder that sudo searches, such as /usr/bin";
-        MISSING_TOOL.on(&node.name, format!("{tool} is missing, which kup needs {purpose}")).with_hint(hint)
+        let hint = "install the missing binaries in a directory in sudo's PATH, such as /usr/bin";
+        MISSING_TOOL.on(&node.name, format!("{tool} is missing; kup needs it {purpose}")).with_hint(hint)
     };
     for tool in ALWAYS.into_iter().chain(node.etcd.then_some("sha256sum")).filter(|tool| lacks(tool)) {
         findings.refuse(missing(tool, "for an upgrade"));
     }
     let has_ctr = !lacks("ctr") && Runtime::of(node).is_none_or(|runtime| runtime.has_ctr);
     if lacks("crictl") && !has_ctr {
-        findings.refuse(missing("crictl", "to find the containers of the control plane"));
+        findings.refuse(missing("crictl", "to find the control plane containers"));
     }
     if node.stacked() && lacks("etcdutl") && !has_ctr {
-        findings.warn(missing("etcdutl", "to restore a snapshot without the ctr of containerd"));
+        findings.warn(missing("etcdutl", "to restore a snapshot without containerd's ctr"));
     }
     let has_pod = ["kube-vip", "keepalived"].iter().any(|pod| facts.of(MANIFESTS).contains(pod));
     if lacks("ip") && (has_pod || !lacks("keepalived")) {
-        findings.refuse(missing("ip", "to move a virtual address"));
+        findings.refuse(missing("ip", "to fail over the VIP"));
     }
 }
 

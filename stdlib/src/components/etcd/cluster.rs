@@ -17,10 +17,10 @@ pub(crate) struct Etcd {
 
 /// The hint if no member runs on a host.
 const NO_MEMBER: &str =
-    "see `crictl ps -a --name etcd` there, or `systemctl status etcd` where it is a service";
+    "check `crictl ps -a --name etcd` on that host, or `systemctl status etcd` if etcd runs as a service";
 
 /// The hint if a backup cannot use a member.
-const OTHER_MEMBER: &str = "choose a healthy member; std/etcd-backup takes it as `--set from=NODE`";
+const OTHER_MEMBER: &str = "choose a healthy member; for std/etcd-backup, use `--set from=NODE`";
 
 /// The state of a healthy cluster.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Etcd {
         match found {
             MemberSearch::Member(member) => Ok(Etcd { host: host.clone(), member }),
             MemberSearch::Nothing => {
-                Err(Failure::transient(format!("no etcd runs on {}", host.name)).with_hint(NO_MEMBER))
+                Err(Failure::transient(format!("etcd is not running on {}", host.name)).with_hint(NO_MEMBER))
             }
             MemberSearch::NoClient => Err(containers::no_client(host)),
             MemberSearch::Failed(output) => Err(failure::classify("crictl ps", &output)),
@@ -146,8 +146,7 @@ impl Etcd {
     /// Returns the status of this member.
     pub(crate) async fn status(&self) -> Result<Status> {
         let own: Vec<Endpoint> = self.json("etcdctl", &["endpoint", "status", "-w", "json"]).await?;
-        let silent =
-            || Failure::transient(format!("the etcd of {} does not report its status", self.host.name));
+        let silent = || Failure::transient(format!("etcd on {} did not report its status", self.host.name));
         own.into_iter().next().map(|endpoint| endpoint.status).ok_or_else(silent)
     }
 
@@ -173,8 +172,10 @@ impl Etcd {
     }
 
     async fn must_have_no_alarm(&self) -> Result<()> {
-        const NO_SPACE: &str = "compact, defragment one member after the other, then `etcdctl alarm disarm`";
-        const CORRUPT: &str = "stop: replace the member with the data of a healthy one, and do not disarm the alarm before that";
+        const NO_SPACE: &str =
+            "compact etcd, defragment one member at a time, then run `etcdctl alarm disarm`";
+        const CORRUPT: &str =
+            "rebuild the corrupt member from a healthy one; do not disarm the alarm until then";
         let alarms: Alarms = self.json("etcdctl", &["alarm", "list", "-w", "json"]).await?;
         let (name, hint) = match alarms.alarms.first().map(|alarm| alarm.alarm) {
             None => return Ok(()),
@@ -182,7 +183,7 @@ impl Etcd {
             Some(2) => ("CORRUPT", CORRUPT),
             Some(_) => ("unknown", "see `etcdctl alarm list`"),
         };
-        Err(Failure::last(format!("etcd has the alarm {name}")).with_hint(hint))
+        Err(Failure::last(format!("etcd has an active alarm: {name}")).with_hint(hint))
     }
 
     /// Checks that the whole cluster is healthy.
@@ -195,7 +196,7 @@ impl Etcd {
                     .with_hint("promote or remove it first: `etcdctl member promote`"));
             }
             if member.name.is_empty() {
-                return Err(Failure::last("etcd has a member that was added and never started")
+                return Err(Failure::last("etcd has a member that was added but never started")
                     .with_hint("start it, or remove it: `etcdctl member remove`"));
             }
         }
@@ -284,7 +285,7 @@ impl Health {
         Failure::transient(format!("{who} is not healthy"))
             .blaming(culprit)
             .with_output(failure::tail(&self.error))
-            .with_hint("never upgrade while a member is down: if another one fails, the quorum is lost")
+            .with_hint("never upgrade while a member is down: if another one fails, etcd loses quorum")
     }
 }
 

@@ -139,8 +139,8 @@ pub(super) async fn judge(
 ) -> Result<()> {
     for service in services(host, &facts.node) {
         if stays_off(facts.of(&service)) {
-            let text = format!("the service {service} is not enabled, so it does not start after a reboot");
-            let hint = format!("run `systemctl enable {service}` there");
+            let text = format!("service {service} is not enabled, so it will not start after a reboot");
+            let hint = format!("run `systemctl enable {service}` on the node");
             findings.refuse(NOT_ENABLED.on(&host.name, text).with_hint(hint));
         }
     }
@@ -203,16 +203,17 @@ async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Res
     let node = &facts.node.name;
     for entry in unused.iter().filter(|entry| !is_there(facts, &entry.device())) {
         let source = failure::printable(&entry.source);
-        let text =
-            format!("the disk `{source}` of {FSTAB} does not exist, so the boot stops in emergency mode");
-        let hint = format!("remove this line from {FSTAB}, or give it the option `nofail`");
+        let text = format!(
+            "device `{source}` in {FSTAB} does not exist, so the node would boot into emergency mode"
+        );
+        let hint = format!("remove this line from {FSTAB}, or add the `nofail` option");
         findings.refuse(LOST_AT_BOOT.on(node, text).with_hint(hint));
     }
     for entry in unlisted {
         if systemd::property(facts.of(&unit_name(&entry.folder, "mount")), "FragmentPath").is_empty() {
             let folder = failure::printable(&entry.folder);
             let text = format!(
-                "{folder} is mounted, but not by {FSTAB} or a unit, so its data can be missing after a reboot"
+                "{folder} is mounted, but is not in {FSTAB} or a mount unit, so its data may be missing after a reboot"
             );
             findings.warn(LOST_AT_BOOT.on(node, text).with_hint(format!("add it to {FSTAB}")));
         }
@@ -224,13 +225,14 @@ async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Res
 /// <https://kubernetes.io/docs/setup/production-environment/container-runtimes/#prerequisite-ipv4-forwarding-optional>
 async fn kernel(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
     if !facts.of(MODULES).is_empty() && !is_in_files(cx, facts, &MODULE_FILES, "br_netfilter").await? {
-        let text = "no file loads the module br_netfilter at a boot, and a network plugin such as flannel fails without it";
-        let hint = "write `br_netfilter` into /etc/modules-load.d/k8s.conf";
+        let text =
+            "the br_netfilter module is not loaded at boot, and CNI plugins such as flannel fail without it";
+        let hint = "add `br_netfilter` to /etc/modules-load.d/k8s.conf";
         findings.warn(LOST_AT_BOOT.on(&facts.node.name, text).with_hint(hint));
     }
     if facts.of(FORWARDING).trim() == "1" && !is_in_files(cx, facts, &SYSCTL_FILES, "forward").await? {
-        let text = "no file sets net.ipv4.ip_forward at a boot, so pods can lose their network";
-        let hint = "write `net.ipv4.ip_forward = 1` into /etc/sysctl.d/k8s.conf";
+        let text = "net.ipv4.ip_forward is not set at boot, so pods may lose connectivity";
+        let hint = "add `net.ipv4.ip_forward = 1` to /etc/sysctl.d/k8s.conf";
         findings.warn(LOST_AT_BOOT.on(&facts.node.name, text).with_hint(hint));
     }
     Ok(())
@@ -260,15 +262,14 @@ fn guards(facts: &Facts, findings: &mut Findings) {
     let node = &facts.node.name;
     let firewall = |name: &str| systemd::property(facts.of(FIREWALL), name);
     if firewall("ActiveState") == "inactive" && firewall("UnitFileState") == "enabled" {
-        let text =
-            "firewalld is stopped, but starts at the next boot, and can then block the ports of Kubernetes";
-        let hint = "open these ports in it, or run `systemctl disable firewalld` there";
+        let text = "firewalld is stopped but enabled, so it may block Kubernetes ports after a reboot";
+        let hint = "open the ports in firewalld, or run `systemctl disable firewalld` on the node";
         findings.warn(LOST_AT_BOOT.on(node, text).with_hint(hint));
     }
 
     let enforces = facts.of(SELINUX_AT_BOOT).lines().any(|line| line.trim() == "SELINUX=enforcing");
     if enforces && facts.of(SELINUX_NOW).trim() == "0" {
-        let text = "SELinux is permissive now, but enforcing after a reboot, which can stop pods";
+        let text = "SELinux is permissive now, but will be enforcing after a reboot, which can break pods";
         let hint =
             format!("set `SELINUX=permissive` in {SELINUX_AT_BOOT}, or try `setenforce 1` on one node first");
         findings.warn(LOST_AT_BOOT.on(node, text).with_hint(hint));

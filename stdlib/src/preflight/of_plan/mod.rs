@@ -156,7 +156,7 @@ fn runtime_left_out(plan: &Plan, inventory: &Inventory) -> Option<Found> {
     }
 
     let text = "`container_runtime` is set, but this playbook does not upgrade the runtime here";
-    let hint = "write `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
+    let hint = "add `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
     let finding = Finding { places: left_out, ..RUNTIME.on("", text).with_hint(hint) };
     Some(Found { step: first?, refuses: true, finding })
 }
@@ -238,12 +238,12 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<F
     let mut results = Vec::new();
     if let Some(step) = turn.restart {
         let result = retried(&cx.ports, || comes_back(cx, node, &turn)).await;
-        results.push((step, "whether the node comes back", result));
+        results.push((step, "whether the node can restart", result));
     }
     if let Some(step) = turn.os_upgrade {
         let cx = Context { args: plan.step(step).args.clone(), ..cx.clone() };
         let result = retried(&cx.ports, || holds::check(&cx, node, turn.changes_repository)).await;
-        results.push((step, "the holds", result));
+        results.push((step, "the package holds", result));
     }
 
     let mut all = Vec::new();

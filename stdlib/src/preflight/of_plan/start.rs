@@ -41,8 +41,8 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
     let facts = &kubelet.facts;
     let node = &facts.node.name;
     if has_swap(facts) && !swap::is_harmless(kubelet) {
-        let text = "swap is on, and the kubelet does not start with it (failSwapOn)";
-        let hint = "run `swapoff -a` there, and remove swap from /etc/fstab";
+        let text = "swap is on, and the kubelet will not start with it (failSwapOn)";
+        let hint = "run `swapoff -a` on the node, and remove swap from /etc/fstab";
         findings.refuse(SWAP.on(node, text).with_hint(hint));
     }
     if !has_own_kubelet(&facts.node) {
@@ -50,8 +50,8 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
     }
 
     if systemd::property(facts.of(KUBELET_START.0), "LoadState") == "masked" {
-        let text = "the service kubelet is masked, so it cannot start again";
-        findings.refuse(NOT_ENABLED.on(node, text).with_hint("run `systemctl unmask kubelet` there"));
+        let text = "the kubelet service is masked, so it cannot restart";
+        findings.refuse(NOT_ENABLED.on(node, text).with_hint("run `systemctl unmask kubelet` on the node"));
     }
 
     let path = kubelet.path(Holds::Configuration);
@@ -67,9 +67,8 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
         Ok(_) if is_needed && text.trim().is_empty() => "is missing or empty".to_string(),
         Ok(_) => return,
     };
-    let text = format!("the kubelet cannot start again, because {path} {problem}");
-    let hint =
-        "repair this file; `kubeadm upgrade node phase kubelet-config` writes it again from the cluster";
+    let text = format!("the kubelet cannot restart, because {path} {problem}");
+    let hint = "fix the file; `kubeadm upgrade node phase kubelet-config` regenerates it from the cluster";
     findings.refuse(BROKEN_CONFIGURATION.on(node, text).with_hint(hint));
 }
 
@@ -88,15 +87,17 @@ pub(super) fn installed_version(facts: &Facts, cluster: &Inventory, findings: &m
         return;
     }
 
-    let text = format!("the kubelet {running} runs, but {installed} is installed and starts instead");
+    let text = format!(
+        "kubelet {running} is running, but {installed} is installed and takes over at the next restart"
+    );
     match node.apiserver.as_ref().or(cluster.version.as_ref()) {
         Some(server) if installed.minor() > server.minor() => {
-            let text = format!("{text}; it is newer than the apiserver, which is {server}");
-            let hint = "upgrade the cluster first, or install the version that runs and hold it";
+            let text = format!("{text}; it is newer than the API server ({server})");
+            let hint = "upgrade the cluster first, or reinstall the running version and hold the package";
             findings.refuse(KUBELET_TOO_NEW.on(&node.name, text).with_hint(hint));
         }
         _ => {
-            let hint = "if you do not want this, install the version that runs and hold it";
+            let hint = "if this is not intended, reinstall the running version and hold the package";
             findings.warn(KUBELET_TOO_NEW.on(&node.name, text).with_hint(hint));
         }
     }

@@ -45,8 +45,10 @@ pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut 
     }
     for service in SERVICES {
         if systemd::property(facts.of(service), "UnitFileState") == "enabled" {
-            sources
-                .push((format!("the service {service}"), format!("run `systemctl disable {service}` there")));
+            sources.push((
+                format!("the service {service}"),
+                format!("run `systemctl disable {service}` on the node"),
+            ));
         }
     }
     if sources.is_empty() {
@@ -55,7 +57,7 @@ pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut 
 
     let script = script_with_swapoff(cx, facts).await?;
     for (source, hint) in sources {
-        let text = format!("{source} turns swap on at the next boot, and the kubelet does not start with it");
+        let text = format!("{source} enables swap at the next boot, and the kubelet will not start with it");
         match &script {
             Some(file) => {
                 let text = format!("{text}, unless the `swapoff` in {file} runs");
@@ -84,8 +86,7 @@ async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
         if !is_deleted && systemd::property(facts.of(&unit(entry)), "LoadState") != "masked" {
             let source = format!("`{}` in {FSTAB}", failure::printable(&entry.source));
             // After the reload, the next plan sees a partition that systemd finds by its type.
-            sources
-                .push((source, "put a `#` before this line, and run `systemctl daemon-reload`".to_string()));
+            sources.push((source, "comment out this line, and run `systemctl daemon-reload`".to_string()));
         }
     }
     Ok(sources)
@@ -108,7 +109,7 @@ async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
             && systemd::property(shown, "SourcePath") != FSTAB
         {
             let unit = failure::printable(unit);
-            sources.push((format!("the unit {unit}"), format!("run `systemctl mask '{unit}'` there")));
+            sources.push((format!("the unit {unit}"), format!("run `systemctl mask '{unit}'` on the node")));
         }
     }
     Ok(sources)
