@@ -13,6 +13,10 @@
 //! ```
 //!
 //! `rules.rs` has the decisions, which the forecast also uses.
+//!
+//! A turn reserves all pods of its node at once, because two drains could otherwise deadlock. The recovery
+//! timeout restarts with each pod that becomes ready, because large workloads need longer. Only stateless
+//! pods may overlap with the next node, because kup cannot know that several StatefulSets form one database.
 
 pub(crate) mod admission;
 pub(crate) mod annotations;

@@ -16,6 +16,11 @@
 //! policy     network policies that block the test pod
 //! cluster    the same idea for the whole cluster: one baseline, and checkpoints
 //! ```
+//!
+//! Leave out facts that change on their own, or every run becomes noisy. A permanent gap is
+//! `Look::cannot_test`. A failed command is `Look::cannot_read`, which fails the node if the baseline has
+//! that fact. The test creates no Service, because kube-proxy would then sync on every node, and it connects
+//! only to HTTP NodePorts, because a database may block a host after empty connections.
 
 pub(crate) mod baseline;
 pub(crate) mod cluster;

@@ -8,6 +8,10 @@
 //! pause        the failure, with the steps that came before it
 //! unresolved   the record of regressions for the run after an abort
 //! ```
+//!
+//! Checkpoints do not replace two older checks. `check webhooks` covers roles that cannot create pods,
+//! playbooks without a drain, and requests other than pod creation. `note workloads` covers older journals,
+//! `turn_off=checkpoints`, and workloads that are newer than the baseline.
 
 mod all_nodes;
 mod api_services;
