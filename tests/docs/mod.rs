@@ -1,14 +1,10 @@
 //! Checks the documentation: every kup code block must be valid, kup must accept every command line, and every example
 //! must have the current output.
 //!
-//! Commands for real clusters are in `sh` blocks. Examples are in `console` blocks, and run on simulated clusters:
-//!
-//! - Lines with `$ ` are commands. Those of a page run one after another in the same folder, at a terminal.
-//! - The lines below a command are its output. `...` stands for any text, and `[y/N] y` answers a question.
-//! - A command that fails needs `$ echo $?` after it.
-//! - A `kup`, `toml` or `yaml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
+//! Commands for real clusters are in `sh` blocks. Examples are in `console` blocks, which [`console`] describes.
 
 mod commands;
+mod console;
 mod examples;
 mod help;
 mod language;
@@ -16,13 +12,11 @@ mod settings;
 mod versions;
 
 use std::fs;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::support::terminal::Terminal;
-use crate::support::tool;
-use crate::support::{Kup, binary, repository, side_by_side, snapshot};
+use crate::support::{Kup, binary, repository};
 
 #[test]
 fn every_shipped_playbook_is_valid() {
@@ -107,108 +101,6 @@ fn has_heading(page: &Path, anchor: &str) -> bool {
     headings.any(|line| line.trim_start_matches(['#', ' ']).replace(' ', "-") == anchor)
 }
 
-/// A command in a `console` block, and its output.
-struct Example {
-    place: String,
-    command: String,
-    output: String,
-}
-
-#[test]
-fn every_example_in_the_documents_has_the_current_output() {
-    if !tool::has(&["script"]) {
-        return;
-    }
-    let wrong = side_by_side(&documents(), |page| wrong_examples(page));
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
-}
-
-/// Runs the examples of a page, and describes those with another output or an unexpected exit code.
-fn wrong_examples(page: &Path) -> Vec<String> {
-    // The snapshot is for examples that restore etcd, because a simulated cluster writes no files to this machine.
-    let mut kup = Kup::new().env("NO_COLOR", "1").env("LANG", "C.UTF-8").with("etcd.db", snapshot());
-    let mut examples: Vec<Example> = Vec::new();
-    for (place, language, text) in blocks_of(page) {
-        if language != "console" {
-            let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
-            if let Some(name) = name.filter(|name| is_file_name(name)) {
-                kup = kup.with(name, &text);
-            }
-            continue;
-        }
-        for line in text.lines() {
-            match (line.strip_prefix("$ "), examples.last_mut()) {
-                (Some(command), _) => examples.push(Example {
-                    place: place.clone(),
-                    command: command.to_string(),
-                    output: String::new(),
-                }),
-                (None, Some(example)) => example.output.push_str(&format!("{line}\n")),
-                (None, None) => panic!("{place}: the first line must be a command"),
-            }
-        }
-    }
-    let mut wrong = Vec::new();
-    let mut code = 0;
-    for (i, Example { place, command, output }) in examples.iter().enumerate() {
-        let line = format!("(exit {code})\n{command}");
-        let (exit, found) = at_terminal(&kup, &line, output.matches("[y/N] y").count());
-        code = exit;
-        let is_expected = code == 0 || examples.get(i + 1).is_some_and(|next| next.command == "echo $?");
-        if !is_expected {
-            wrong.push(format!("{place}: `{command}` exits with {code}:\n{found}"));
-        } else if let Some(piece) = missing_piece(output.trim_end(), &found) {
-            wrong.push(format!(
-                "{place}: the output of `{command}` must continue with:\n{piece}\nIt is:\n{found}"
-            ));
-        }
-    }
-    wrong
-}
-
-fn is_file_name(text: &str) -> bool {
-    !text.contains(' ') && [".kup", ".toml", ".yaml"].iter().any(|ending| text.ends_with(ending))
-}
-
-/// Runs shell commands at a terminal, where `kup` is the tested binary, and answers some questions with yes. Returns the
-/// exit code and the output. The terminal has no size, so there is no live view.
-fn at_terminal(kup: &Kup, commands: &str, answers: usize) -> (i32, String) {
-    let script = format!("kup() {{ \"{}\" \"$@\"; }}\n{commands}\n", binary());
-    fs::write(kup.path(".commands"), script).unwrap();
-    let options = ["-E", "never", "-qec", "bash .commands", "/dev/null"];
-    let mut child = kup.speak(Command::new("script").args(options));
-    child.stdin.take().unwrap().write_all("y\n".repeat(answers).as_bytes()).unwrap();
-    let ran = kup.ended(child);
-    // The terminal does not show the answers.
-    let shown = ran.stdout.replace("[y/N] ", "[y/N] y\n");
-    let lines: Vec<&str> = shown.trim_end().lines().map(str::trim_end).collect();
-    (ran.code, lines.join("\n"))
-}
-
-/// Returns the first part of an expected text that an output does not have at its place. `...` stands for any text.
-fn missing_piece(expected: &str, output: &str) -> Option<String> {
-    // These marks bind the first part to the beginning of the output, and the last part to its end.
-    let expected = format!("\0{expected}\0");
-    let output = format!("\0{output}\0");
-    let mut rest = output.as_str();
-    for piece in expected.split("...") {
-        let Some(start) = rest.find(piece) else { return Some(piece.replace('\0', "").trim().to_string()) };
-        rest = &rest[start + piece.len()..];
-    }
-    None
-}
-
-#[test]
-fn an_example_with_another_output_is_found() {
-    let output = "plan\nw1 done 3s\nw2 done 4s\nend";
-    for expected in ["...", "plan\n...\nend", "plan\nw1 done ...\nw2...", output] {
-        assert_eq!(missing_piece(expected, output), None, "{expected}");
-    }
-    for (expected, piece) in [("", ""), ("w1...", "w1"), ("...w2 done", "w2 done"), ("...w2...w1...", "w1")] {
-        assert_eq!(missing_piece(expected, output).as_deref(), Some(piece), "{expected}");
-    }
-}
-
 /// Returns the fenced code blocks of all documents: the place, the language and the text.
 fn blocks() -> Vec<(String, String, String)> {
     documents().iter().flat_map(|page| blocks_of(page)).collect()
@@ -235,7 +127,7 @@ fn blocks_of(page: &Path) -> Vec<(String, String, String)> {
 
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for folder in ["", "docs", "docs/design", "docs/guides", "dsl"] {
+    for folder in ["", "docs", "dsl"] {
         let entries = fs::read_dir(repository().join(folder)).unwrap();
         found.extend(entries.map(|e| e.unwrap().path()).filter(|p| p.extension().is_some_and(|e| e == "md")));
     }
@@ -306,11 +198,7 @@ fn the_picture_in_the_readme_shows_the_current_output() {
 
 #[test]
 fn every_path_in_the_developer_documents_exists() {
-    let mut pages = documents();
-    pages.retain(|page| page.starts_with(repository().join("docs/design")));
-    pages.extend(["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| repository().join(name)));
-
-    for path in pages {
+    for path in ["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| repository().join(name)) {
         let page = path.display();
         let text = fs::read_to_string(&path).unwrap();
         let quoted = text.split('`').skip(1).step_by(2);
