@@ -16,12 +16,27 @@ const START: &str = "# Settings
 
 <!-- tests/docs/settings.rs generates this page from the shipped modules, playbooks and extensions. -->
 
-Change a setting with `--set NAME=VALUE`, as in `--set batch=3`, or put several into a TOML file for `--values FILE`. `--window`, `--failures` and \
-`--way-back` are short for the settings with these names. `kup doc std/kubeadm-minor` lists the settings that one playbook accepts.
+Settings control how a playbook runs. Pass them with `--set NAME=VALUE`, or put them in a TOML file for `--values FILE`:
+
+```sh
+kup upgrade --set batch=3 --set soak=10m
+```
+
+`--window`, `--failures` and `--way-back` are shortcuts for the settings with these names, and a version on the command line sets \
+`target`. To list the settings that one playbook accepts, run `kup doc std/kubeadm-minor`.
 
 ## Shared settings
 
-These belong to modules, and apply to the playbooks that use them.
+These are defined in modules, and apply to every playbook that uses the module.
+";
+
+const COMMON: &str = "
+## Playbook settings
+
+A playbook can also give a shared setting its own default or meaning.
+
+### Used by several playbooks
+
 ";
 
 /// The module with `batch`, `canary` and `soak`, which most readers look for.
@@ -43,17 +58,30 @@ fn the_page_has_each_setting_with_its_default() {
     let mut modules = modules().to_vec();
     modules.sort_by_key(|(name, _)| *name != FIRST_MODULE);
     let mut page = START.to_string();
+    let mut listed = BTreeSet::new();
     for (name, text) in modules {
-        page += &rows.section(&format!("Module {name}"), text);
+        page += &section(&format!("Module {name}"), rows.of(text), &mut listed);
     }
-    page +=
-        "\n## Settings of one playbook\n\nWith a version on the command line, kup sets `target` itself.\n";
+
+    let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for playbook in shipped::all() {
-        page += &rows.section(&format!("std/{}", playbook.name), playbook.text);
+        for row in rows.of(playbook.text) {
+            users.entry(row).or_default().push(playbook.name);
+        }
     }
-    page += "\n## Settings of extensions\n";
+    page += COMMON;
+    for (row, names) in users {
+        if names.len() > 1 && listed.insert(row) {
+            page += &format!("{row} (std/{})\n", names.join(", std/"));
+        }
+    }
+    for playbook in shipped::all() {
+        page += &section(&format!("std/{}", playbook.name), rows.of(playbook.text), &mut listed);
+    }
+
+    page += "\n## Extension settings\n";
     for extension in shipped::extensions() {
-        page += &rows.section(&format!("std/{}", extension.name), extension.text);
+        page += &section(&format!("std/{}", extension.name), rows.of(extension.text), &mut listed);
     }
     expect_file!["../../docs/settings.md"].assert_eq(&page);
 }
@@ -87,11 +115,16 @@ impl Rows {
         }
     }
 
-    /// Returns the section for the file with this text, or nothing if it declares no setting.
-    fn section(&self, title: &str, text: &str) -> String {
-        let Some(rows) = self.0.get(text) else { return String::new() };
-        format!("\n### {title}\n\n{}", rows.values().map(String::as_str).collect::<String>())
+    /// Returns the lines for the file with this text.
+    fn of(&self, text: &str) -> Vec<&str> {
+        self.0.get(text).into_iter().flat_map(BTreeMap::values).map(String::as_str).collect()
     }
+}
+
+/// Returns a section with the rows that are not listed yet, or nothing if there are none.
+fn section<'r>(title: &str, mut rows: Vec<&'r str>, listed: &mut BTreeSet<&'r str>) -> String {
+    rows.retain(|row| listed.insert(*row));
+    if rows.is_empty() { String::new() } else { format!("\n### {title}\n\n{}\n", rows.join("\n")) }
 }
 
 /// Returns a list item. A table with long defaults, such as URLs, would not fit a terminal.
@@ -105,5 +138,5 @@ fn row(Param { name, ty, default, doc, .. }: &Param, sources: &Sources) -> Strin
         Some(value) => format!("default `{}`", sources.slice(value.span)),
     };
     let ty = ty.to_string();
-    format!("- `{name}` ({}; {default}): {}\n", ty.trim_end_matches('?'), doc.replace('\n', " "))
+    format!("- `{name}` ({}; {default}): {}", ty.trim_end_matches('?'), doc.replace('\n', " "))
 }
