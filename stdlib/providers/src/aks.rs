@@ -84,7 +84,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 fn repeated(what: &str, shown: &Json, to: &Version) -> Finding {
     let text =
         format!("the upgrade of {what} {} to {to} is {}", text(shown, "/name"), state_with_cause(shown));
-    nameless(text).with_hint("kup starts it again, so fix its cause first")
+    nameless(text).with_hint("kup will retry the upgrade, so fix the cause first")
 }
 
 /// Returns the state of a cluster or a pool. After a failure, it includes the cause that AKS reports.
@@ -113,9 +113,9 @@ async fn check_control_plane_alone(
         || items(cluster, "/agentPoolProfiles").any(|pool| text(pool, "/type") == "AvailabilitySet")
     {
         let text = format!(
-            "cluster {name} has availability sets or allows fewer than 8 node pools, so AKS would upgrade all pools with the control plane"
+            "cluster {name} uses availability sets or allows fewer than 8 node pools, so AKS would upgrade all pools together with the control plane"
         );
-        let hint = format!("upgrade all of the cluster at once: `{whole} {wanted}`");
+        let hint = format!("upgrade the whole cluster at once: `{whole} {wanted}`");
         findings.refuse(nameless(text).with_hint(hint));
     }
     if to > now {
@@ -125,15 +125,15 @@ async fn check_control_plane_alone(
     // Its channel cannot be changed. <https://learn.microsoft.com/en-us/azure/aks/auto-upgrade-cluster>
     if text(cluster, "/sku/name") == "Automatic" {
         let text = format!("cluster {name} is an AKS Automatic cluster, which AKS upgrades itself");
-        let hint = "wait for its upgrade, and check it with `kup run std/validate`";
+        let hint = "wait for AKS to upgrade it, then check it with `kup run std/validate`";
         findings.refuse(nameless(text).with_hint(hint));
     } else if !matches!(channel, "" | "none") {
         // If AKS refuses, it has changed nothing.
         let text = format!(
-            "cluster {name} has the auto-upgrade channel `{channel}`: AKS also upgrades it by itself, and can refuse to upgrade the control plane alone"
+            "cluster {name} uses the auto-upgrade channel `{channel}`: AKS also upgrades it automatically, and may reject a control-plane-only upgrade"
         );
         findings.warn(nameless(text).with_hint(format!(
-            "in this case, run `az aks update {options} --auto-upgrade-channel none` and `kup resume`; set the channel again afterwards"
+            "if it does, run `az aks update {options} --auto-upgrade-channel none` and `kup resume`; restore the channel afterwards"
         )));
     }
 }
@@ -154,10 +154,10 @@ fn check_versions(
     } else if skips && has_long_term_support(cluster) {
         // <https://learn.microsoft.com/en-us/azure/aks/long-term-support>
         findings.note(format!(
-            "{step} skips a minor, which AKS does between versions with long-term support only"
+            "{step} skips a minor version, which AKS allows only between long-term support versions"
         ));
     } else if skips {
-        findings.refuse_for_certain(format!("{step} skips a minor, which AKS does not allow"));
+        findings.refuse_for_certain(format!("{step} skips a minor version, which AKS does not allow"));
     }
     for pool in items(cluster, "/agentPoolProfiles") {
         let name = text(pool, "/name");
@@ -193,20 +193,25 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, whole: &str, fi
         !has_long_term_support(cluster) && offered.last().is_some_and(|oldest| minor(oldest) > next);
     let hint = match offered.last() {
         Some(oldest) if is_unsupported => {
-            format!("the cluster is out of support, and needs a full upgrade: `{whole} {oldest}`")
+            format!("the cluster is out of support and needs a full upgrade: `{whole} {oldest}`")
         }
         Some(_) => {
-            "name one of these versions; a new one can take 10 business days to reach all regions".to_string()
+            "choose one of these versions; a new version can take 10 business days to reach all regions"
+                .to_string()
         }
-        None => "wait for a newer version; if the cluster is out of support, move to a new one".to_string(),
+        None => {
+            "wait for a newer version; if the cluster is out of support, migrate to a new cluster".to_string()
+        }
     };
     let list = if offered.is_empty() { "none".to_string() } else { offered.join(", ") };
     if !offered.contains(&wanted) {
         let text = format!("AKS does not offer {wanted} for this cluster; it offers {list}");
         findings.refuse(nameless(text).with_hint(hint));
     } else if is_unsupported {
-        findings
-            .refuse(nameless("AKS does not upgrade this control plane alone".to_string()).with_hint(hint));
+        findings.refuse(
+            nameless("AKS does not allow a control-plane-only upgrade of this cluster".to_string())
+                .with_hint(hint),
+        );
     }
 }
 
@@ -224,7 +229,7 @@ fn judge(what: &str, shown: &Json, group: &str) -> Operation {
     match text(shown, "/provisioningState") {
         "Succeeded" => Operation::Done,
         state if is_failed(state) => Operation::Failed(Failure::last(reason).with_hint(format!(
-            "`az monitor activity-log list --resource-group {group} --status Failed` has details; fix the cause, then `kup resume`: it starts the upgrade again"
+            "see `az monitor activity-log list --resource-group {group} --status Failed`; fix the cause, then run `kup resume` to retry the upgrade"
         ))),
         _ => Operation::Runs(reason),
     }
@@ -322,12 +327,10 @@ impl NodeGroups for Part {
         let status = api::label(&node.metadata, "kubernetes.azure.com/upgrade-status");
         let name = node.metadata.name.as_deref().filter(|_| status == Some("Quarantined"))?;
         let cause = protected_pod(cx, &[name]).await;
-        let text = format!(
-            "AKS could not drain node {name}, and has left it in quarantine with the old version{cause}"
-        );
+        let text = format!("AKS could not drain node {name} and quarantined it on the old version{cause}");
         Some(nameless(text).with_hint(
-            "a second run does not upgrade it: let its pods be evicted, then follow the steps for undrainable nodes in \
-             https://learn.microsoft.com/en-us/azure/aks/upgrade-options",
+            "another run will not upgrade it: unblock the eviction of its pods, then follow the steps \
+             for undrainable nodes in https://learn.microsoft.com/en-us/azure/aks/upgrade-options",
         ))
     }
 

@@ -13,14 +13,14 @@ pub(crate) async fn protected_pod(cx: &Context, nodes: &[&str]) -> String {
     match find(cx, nodes).await {
         Ok(text) => text,
         Err(failure) => {
-            format!("; kup does not know whether a disruption budget is the cause: {}", failure.message)
+            format!("; cannot tell whether a PDB is the cause: {}", failure.message)
         }
     }
 }
 
 async fn find(cx: &Context, nodes: &[&str]) -> Result<String> {
     let Ok(kube) = api::client(&cx.ports) else { return Ok(String::new()) };
-    let budgets: Vec<PodDisruptionBudget> = api::all("list the disruption budgets", &kube).await?;
+    let budgets: Vec<PodDisruptionBudget> = api::all("list PDBs", &kube).await?;
     let node_of = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default();
 
     for budget in &budgets {
@@ -29,14 +29,14 @@ async fn find(cx: &Context, nodes: &[&str]) -> Result<String> {
         let Some(selector) = api::budget_selector(budget).filter(|_| is_spent) else { continue };
         let api =
             Api::<Pod>::namespaced(kube.clone(), budget.metadata.namespace.as_deref().unwrap_or_default());
-        let mut pods = api::list("list the pods of a budget", &api, ListParams::default()).await?;
+        let mut pods = api::list("list the pods of a PDB", &api, ListParams::default()).await?;
         pods.retain(|pod| selects(selector, pod.metadata.labels.as_ref()));
 
         // A ready pod is the one that the budget holds.
         pods.sort_by_key(|pod| !api::is_ready(pod));
         let Some(held) = pods.iter().find(|pod| nodes.contains(&node_of(pod).as_str())) else { continue };
         let mut text = format!(
-            ": the disruption budget {} protects its pod {}",
+            ": PDB {} blocks the eviction of pod {}",
             api::full_name(&budget.metadata),
             api::full_name(&held.metadata)
         );
@@ -45,7 +45,7 @@ async fn find(cx: &Context, nodes: &[&str]) -> Result<String> {
         {
             let node = Some(node_of(pod)).filter(|node| !node.is_empty());
             let place = node.map_or("without a node".to_string(), |node| format!("on {node}"));
-            text += &format!(", because {} {place} is not ready", api::full_name(&pod.metadata));
+            text += &format!(", because {} {place} is not Ready", api::full_name(&pod.metadata));
         }
         return Ok(text);
     }

@@ -79,10 +79,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     if to < now {
         findings.refuse_text(format!(
-            "{now} to {to} is a downgrade: `kup rollback` can undo a run with `way_back`, and EKS itself allows this within 7 days"
+            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `way_back`, and EKS allows a rollback within 7 days"
         ));
     } else if to.minor > now.minor + 1 {
-        findings.refuse_for_certain(format!("{now} to {to} skips a minor, which EKS does not allow"));
+        findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which EKS does not allow"));
     } else if to > now {
         check_offer(cx, &wanted, &mut findings).await;
         owner::warn(&answer["cluster"]["tags"], &mut findings);
@@ -91,7 +91,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for issue in items(&answer, "/cluster/health/issues") {
         let text =
             format!("EKS reports {} for cluster {name}: {}", text(issue, "/code"), text(issue, "/message"));
-        findings.warn(nameless(text).with_hint("repair this first, because it can make the upgrade fail"));
+        findings.warn(nameless(text).with_hint("fix this first, or the upgrade may fail"));
     }
 
     check_way_back(cx, "EKS", &mut findings);
@@ -132,7 +132,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
     }
     let hint = format!(
-        "see `aws eks list-insights --cluster-name {name}` and its groups; insights are up to 24 hours old, and `aws eks start-insights-refresh` renews them; `insights=allow` upgrades despite an insight, `leave=[GROUP]` leaves a node group out"
+        "check `aws eks list-insights --cluster-name {name}` and the node groups; insights can be 24 \
+         hours old, and `aws eks start-insights-refresh` refreshes them; `insights=allow` ignores \
+         insights, and `leave=[GROUP]` excludes a node group"
     );
     findings.conclude(format!("EKS cluster {name} is {status} with {now}{address}"), &hint)
 }
@@ -175,19 +177,20 @@ fn judge_way_back(cx: &Context, name: &str, cluster: &Json, findings: &mut Findi
         cx.inventory.nodes.values().filter(is_replaced).map(|node| node.name.clone()).collect();
     if !nodes.is_empty() {
         let text = format!(
-            "Karpenter or Fargate can replace {} by nodes of the new version, and EKS then refuses a rollback",
+            "Karpenter or Fargate may replace {} with nodes on the new version, and EKS then rejects a rollback",
             first_of(&nodes, 3)
         );
         findings.warn(nameless(text).with_hint(
-            "pin the image in each EC2NodeClass of Karpenter until you finish; delete new Fargate pods before a rollback",
+            "pin the image in each Karpenter EC2NodeClass until the upgrade is finished; delete new Fargate pods before a rollback",
         ));
     }
     if text(cluster, "/cluster/upgradePolicy/supportType") == "STANDARD" {
         let text = format!(
-            "cluster {name} has the upgrade policy STANDARD, so EKS refuses a rollback after the standard support of the old version has ended"
+            "cluster {name} has the upgrade policy STANDARD, so EKS rejects a rollback once standard support for the old version expires"
         );
         findings.warn(nameless(text).with_hint(format!(
-            "if it ends during `way_back`, run this before a rollback: `aws eks update-cluster-config --name {name} --upgrade-policy supportType=EXTENDED`"
+            "if it expires during the rollback window, run this before you roll back: `aws eks \
+             update-cluster-config --name {name} --upgrade-policy supportType=EXTENDED`"
         )));
     }
 }
@@ -202,7 +205,7 @@ async fn explain_refusal(cx: &Context, failure: Failure) -> Failure {
     }
     let name = args::text(cx, "cluster").unwrap_or_default();
     Failure { message: failure.message.clone() + &errors, ..failure }.with_hint(format!(
-        "fix these causes, run `aws eks start-insights-refresh --cluster-name {name}`, and then `kup rollback` again"
+        "fix these issues, run `aws eks start-insights-refresh --cluster-name {name}`, then run `kup rollback` again"
     ))
 }
 
@@ -215,12 +218,12 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
         add_broken::<Part>(name, &format!("{status} ({})", issues.join(", ")), is_left, findings);
     }
     if is_left {
-        findings.note(format!("node group {name} is left out"));
+        findings.note(format!("node group {name} is excluded"));
     } else if has_custom_image(group) && minor(version) != Some(to) {
         findings.refuse_text(custom_image(name, to));
     } else if text(group, "/amiType").starts_with("AL2_") && to > LAST_WITH_AMAZON_LINUX_2 {
-        let text = format!("node group {name} runs Amazon Linux 2, and EKS has no such image for {to}");
-        let hint = "move its pods to a new group with AL2023 or Bottlerocket, or add it to the list `leave`";
+        let text = format!("node group {name} runs Amazon Linux 2, which has no EKS image for {to}");
+        let hint = "move its pods to a new AL2023 or Bottlerocket node group, or add it to `leave`";
         findings.refuse(nameless(text).with_hint(hint));
     }
     if let Some(version) = minor(version).filter(|version| version.minor + lag(*version) < to.minor) {
@@ -235,7 +238,7 @@ fn has_custom_image(group: &Json) -> bool {
 
 fn custom_image(name: &str, to: Minor) -> String {
     format!(
-        "node group {name} has a custom image, which EKS cannot upgrade: after the control plane, give its launch template an image of {to}"
+        "node group {name} uses a custom image, which EKS cannot upgrade: after the control plane upgrade, set a {to} image in its launch template"
     )
 }
 
@@ -247,12 +250,12 @@ fn failed(id: &str, state: &str, answer: &Json) -> Failure {
     let said: Vec<String> = items(answer, "/update/errors").map(line).collect();
     let hint = match text(answer, "/update/errors/0/errorCode") {
         "PodEvictionFailure" => {
-            "repair the application or change its disruption budget, then `kup resume`; a new run with `force=allow` deletes such pods"
+            "fix the workload or change its PDB, then run `kup resume`; a new run with `force=allow` deletes the blocked pods"
         }
         "NodeCreationFailure" => {
-            "nodes of the new version did not join: see the group's health, its subnets and its role; a new run with `leave=[GROUP]` leaves the group out"
+            "the new nodes did not join: check the node group's health, subnets and IAM role; a new run with `leave=[GROUP]` excludes the group"
         }
-        _ => "fix the cause, then `kup resume`: it starts the update again",
+        _ => "fix the cause, then run `kup resume` to retry the update",
     };
     Failure::last(format!("update {id} is {state}: {}", said.join("; "))).with_hint(hint)
 }
@@ -332,7 +335,7 @@ impl Managed for Part {
                 let name = args::text(cx, "group")?;
                 if has_custom_image(&group(cx, name).await?) {
                     return Err(Failure::last(custom_image(name, minor))
-                        .with_hint(format!("then: aws eks update-nodegroup-version --cluster-name {cluster} --nodegroup-name {name} --launch-template name=TEMPLATE,version=NUMBER")));
+                        .with_hint(format!("then run: aws eks update-nodegroup-version --cluster-name {cluster} --nodegroup-name {name} --launch-template name=TEMPLATE,version=NUMBER")));
                 }
                 to
             }

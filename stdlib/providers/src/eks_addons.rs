@@ -60,18 +60,18 @@ impl Addon {
         match &self.default {
             // The user may have installed a newer release.
             Some(default) if numbers(version) > numbers(default) => {
-                Ok(settled(format!("it is {version}, newer than the default {default}")))
+                Ok(settled(format!("already at {version}, newer than the default {default}")))
             }
             Some(default) => {
                 let unfinished = if self.status == "UPDATE_FAILED" { self.status.as_str() } else { "" };
                 Ok(PartVersions::new(version, default, unfinished))
             }
-            None if self.fits => Ok(settled(format!("it is {version}, which supports {to}"))),
+            None if self.fits => Ok(settled(format!("already at {version}, which supports {to}"))),
             None => {
                 let text = format!(
-                    "add-on {name} {version} does not support {to}, and EKS has no default release that does"
+                    "add-on {name} {version} does not support {to}, and EKS has no default version that does"
                 );
-                Err(Failure::last(text).with_hint("wait for one, or add the add-on to the list `leave`"))
+                Err(Failure::last(text).with_hint("wait for one, or add the add-on to `leave`"))
             }
         }
     }
@@ -81,7 +81,7 @@ impl Addon {
 pub(crate) async fn versions(cx: &Context) -> Result<PartVersions> {
     let name = args::text(cx, "addon")?;
     if !names(cx).await?.iter().any(|one| one == name) {
-        let settled = format!("EKS does not manage {name} here: upgrade it yourself");
+        let settled = format!("{name} is not an EKS-managed add-on: upgrade it yourself");
         return Ok(PartVersions { settled, ..PartVersions::default() });
     }
     Addon::read(cx, name).await?.versions(target(cx)?.0)
@@ -105,13 +105,13 @@ pub(crate) async fn check(
             );
             let text = format!("add-on {name} is {}", addon.status);
             findings
-                .warn(nameless(text).with_hint(format!("its update can fail; `{command}` shows the cause")));
+                .warn(nameless(text).with_hint(format!("its update may fail; `{command}` shows the cause")));
         }
 
         if left.contains(name) {
             if !addon.fits {
                 let text = format!("add-on {name} stays at {}, which does not support {to}", addon.version);
-                findings.warn(nameless(text).with_hint("upgrade it yourself, or take it out of `leave`"));
+                findings.warn(nameless(text).with_hint("upgrade it yourself, or remove it from `leave`"));
             }
         } else if let Err(failure) = addon.versions(to) {
             findings.refuse(nameless(failure.message).with_hint(failure.hint));
@@ -125,9 +125,10 @@ pub(crate) async fn check(
     let is_auto_mode = cluster["cluster"]["computeConfig"]["enabled"] == true;
     let own: Vec<&str> = BASIC.into_iter().filter(|basic| !names.iter().any(|name| name == basic)).collect();
     if !own.is_empty() && !is_auto_mode {
-        let text = format!("EKS does not manage {} here, so kup upgrades no such add-on", own.join(", "));
+        let text = format!("kup does not upgrade add-ons that EKS does not manage: {}", own.join(", "));
         findings.warn(
-            nameless(text).with_hint("upgrade those that the cluster runs yourself, after the control plane"),
+            nameless(text)
+                .with_hint("if the cluster runs them, upgrade them yourself after the control plane"),
         );
     }
     Ok(())

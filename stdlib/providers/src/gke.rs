@@ -39,9 +39,9 @@ fn target(cx: &Context) -> Result<(Version, String)> {
     let release = version.release();
     let location = args::text(cx, "location")?;
     let hint = format!(
-        "its versions look like {release}-gke.1036000; list them with `gcloud container get-server-config --location {location}`"
+        "GKE versions look like {release}-gke.1036000; list them with `gcloud container get-server-config --location {location}`"
     );
-    Err(Failure::last(format!("{version} is not a version of GKE")).with_hint(hint).for_certain())
+    Err(Failure::last(format!("{version} is not a GKE version")).with_hint(hint).for_certain())
 }
 
 /// The fields of a cluster that can have the address of its API.
@@ -75,7 +75,7 @@ fn is_autopilot(cluster: &Json) -> bool {
 }
 
 /// The result for the nodes of such a cluster.
-const AUTOPILOT: &str = "GKE upgrades the nodes of an Autopilot cluster by itself";
+const AUTOPILOT: &str = "GKE upgrades Autopilot nodes automatically";
 
 fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json> {
     let found = items(cluster, "/nodePools").find(|pool| text(pool, "/name") == name);
@@ -95,10 +95,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     if to < now {
         findings.refuse_text(format!(
-            "{now} to {to} is a downgrade: `kup rollback` can undo a run with `way_back`, and GKE itself allows an older patch"
+            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `way_back`, and GKE allows a downgrade to an older patch"
         ));
     } else if to.minor > now.minor + 1 {
-        findings.refuse_for_certain(format!("{now} to {to} skips a minor, which GKE does not allow"));
+        findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which GKE does not allow"));
     } else if to > now {
         check_offer(cx, &cluster, &wanted, &mut findings).await?;
         owner::warn(&cluster["resourceLabels"], &mut findings);
@@ -108,7 +108,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     check_way_back(cx, "GKE", &mut findings);
     if !way_back(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
         findings.refuse_text(format!(
-            "GKE has a way back only for an upgrade to another minor version, since {SINCE}: leave out `way_back`"
+            "GKE supports a rollback window only for minor upgrades to {SINCE} or later: remove `way_back`"
         ));
     }
     let location = args::text(cx, "location")?;
@@ -153,7 +153,7 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, findings: &mut 
         }
     }
     if all.is_empty() {
-        findings.note("GKE has listed no version".to_string());
+        findings.note("GKE listed no versions".to_string());
         return Ok(());
     }
 
@@ -163,7 +163,7 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, findings: &mut 
         let others: Vec<String> = own.iter().map(|one| one.to_string()).collect();
         let others = if others.is_empty() { "none".to_string() } else { first_of(&others, 3) };
         let text = format!(
-            "GKE does not offer {wanted} for this cluster; of this minor version, it offers {others}"
+            "GKE does not offer {wanted} for this cluster; for this minor version, it offers {others}"
         );
         let hint =
             format!("see `gcloud container get-server-config --location {}`", args::text(cx, "location")?);
@@ -177,20 +177,20 @@ fn warn_of_cluster(cx: &Context, cluster: &Json, findings: &mut Findings) {
     let mut warn = |text: String, hint: &str| findings.warn(nameless(text).with_hint(hint));
     for condition in items(cluster, "/conditions") {
         let text = format!("GKE reports: {}", text(condition, "/message"));
-        warn(text, "repair this first, because it can make the upgrade fail");
+        warn(text, "fix this first, or the upgrade may fail");
     }
     if let Some(old) = emulated(cluster) {
-        let text = format!("the control plane still behaves like {old}, until its upgrade is finished");
-        warn(text, "after that, it cannot go back");
+        let text = format!("the control plane emulates {old} until its upgrade is finished");
+        warn(text, "after that, it cannot be rolled back");
     }
     if is_autopilot(cluster) {
-        let text = format!("{AUTOPILOT}, outside of kup's window and approvals");
+        let text = format!("{AUTOPILOT}, regardless of kup's maintenance window and approvals");
         warn(text, "set a maintenance window in GKE, and run `kup run std/validate` afterwards");
     } else if let Some(channel) = channel(cluster) {
         let text = format!(
-            "the release channel {channel} also upgrades this cluster, outside of kup's window and approvals"
+            "the release channel {channel} also upgrades this cluster, regardless of kup's maintenance window and approvals"
         );
-        warn(text, "a maintenance exclusion in GKE holds it back");
+        warn(text, "to prevent this, add a maintenance exclusion in GKE");
     }
 
     // <https://cloud.google.com/kubernetes-engine/docs/concepts/maintenance-windows-and-exclusions>
@@ -201,9 +201,9 @@ fn warn_of_cluster(cx: &Context, cluster: &Json, findings: &mut Findings) {
         let has_begun = second("/startTime").is_none_or(|start| start <= now);
         if has_begun && second("/endTime").is_none_or(|end| now < end) {
             let text = format!(
-                "the maintenance exclusion `{name}` is in force, but GKE does not apply it to this upgrade"
+                "the maintenance exclusion `{name}` is active, but GKE does not apply it to this upgrade"
             );
-            warn(text, "ask its author whether the cluster may change now");
+            warn(text, "ask its owner whether the cluster can be upgraded now");
         }
     }
 }
@@ -228,11 +228,11 @@ async fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut 
             && pool.pointer("/upgradeSettings/blueGreenSettings/autoscaledRolloutPolicy").is_some();
         if waits && !left.contains(name) && version(text(pool, "/version")).as_ref() != Some(to) {
             let text = format!(
-                "node pool {name} has autoscaled blue-green upgrades: GKE waits for days before it drains its nodes"
+                "node pool {name} uses autoscaled blue-green upgrades: GKE waits for days before it drains the nodes"
             );
             findings.warn(
                 nameless(text)
-                    .with_hint("kup waits too; you can stop it, and continue later with `kup resume`"),
+                    .with_hint("kup waits too; you can stop it and continue later with `kup resume`"),
             );
         }
         // GKE supports nodes that are up to two minor releases older than their control plane.
@@ -280,8 +280,8 @@ async fn begin(cx: &Context, pool: Option<&str>, to: &str, emulate: bool) -> Res
 
 /// Returns the operation of an upgrade that was just `started` or `finished`.
 async fn operation(cx: &Context, pool: Option<&str>, what: &str) -> Result<String> {
-    let text = format!("the upgrade was {what}, but its operation is not in the list");
-    let hint = "see `gcloud container operations list`; a second attempt checks the version first";
+    let text = format!("the upgrade was {what}, but GKE does not list its operation");
+    let hint = "see `gcloud container operations list`; a retry checks the version first";
     running(cx, pool).await?.ok_or_else(|| Failure::unknown(text).with_hint(hint))
 }
 
@@ -321,7 +321,7 @@ impl Managed for Part {
         let status = text(shown, "/status");
         let (_, wanted) = target(cx)?;
         if let Some(old) = emulated(&cluster).filter(|_| part.is_none() && !emulates(cx)) {
-            return Ok(PartVersions::new(now, &wanted, &format!("behaves like {old}")));
+            return Ok(PartVersions::new(now, &wanted, &format!("emulating {old}")));
         }
         // GKE may show the new version before the upgrade has ended.
         let is_running = now == wanted && status == "RECONCILING" && running(cx, part).await?.is_some();
@@ -347,8 +347,8 @@ impl Managed for Part {
 
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         if emulated(&describe(cx).await?).is_none() {
-            return Err(Failure::last("GKE has finished the upgrade, so the control plane cannot go back")
-                .with_hint("GKE does this itself after 7 days; keep the new version, and fix what does not work with it"));
+            return Err(Failure::last("GKE has finished the upgrade, so the control plane cannot be rolled back")
+                .with_hint("GKE does this automatically after 7 days; stay on the new version and fix the problems there"));
         }
         begin(cx, None, old, false).await
     }
@@ -358,12 +358,12 @@ impl Managed for Part {
         let answer = ask(cx, line, &[id]).await?;
         let error = text(&answer, "/error/message");
         Ok(match text(&answer, "/status") {
-        "DONE" if error.is_empty() => Operation::Done,
-        "DONE" => Operation::Failed(Failure::last(format!("operation {id} has failed: {error}")).with_hint(
-            "fix the cause, then `kup resume`: it starts the upgrade again, and keeps the nodes that are upgraded",
-        )),
-        state => Operation::Runs(format!("operation {id} is {state}")),
-    })
+            "DONE" if error.is_empty() => Operation::Done,
+            "DONE" => Operation::Failed(Failure::last(format!("operation {id} failed: {error}")).with_hint(
+                "fix the cause, then run `kup resume` to retry the upgrade; upgraded nodes are kept",
+            )),
+            state => Operation::Runs(format!("operation {id} is {state}")),
+        })
     }
 }
 

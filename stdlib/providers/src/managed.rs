@@ -47,7 +47,7 @@ pub(crate) trait Managed: Send + Sync {
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
     /// whose header says `undo itself`.
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
-        Err(Failure::last(format!("{}: cannot go back to {old}", cx.key)))
+        Err(Failure::last(format!("{}: cannot roll back to {old}", cx.key)))
     }
 }
 
@@ -77,7 +77,7 @@ impl PartVersions {
         if !self.settled.is_empty() {
             return Some(self.settled.clone());
         }
-        (self.now == self.wanted && self.unfinished.is_empty()).then(|| format!("it is {}", self.now))
+        (self.now == self.wanted && self.unfinished.is_empty()).then(|| format!("already at {}", self.now))
     }
 
     /// Returns the current version, with the state if there is a problem: `1.34.2 (Failed)`.
@@ -123,8 +123,8 @@ impl<M: Managed> Action for Upgrade<M> {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         // The provider performs one operation at a time. A running one can be the upgrade that an earlier kup process has started.
         Ok(match self.0.running(cx).await? {
-            Some(id) => following(&id, true, "the provider is already at work"),
-            None => following(&self.0.begin(cx).await?, false, "the provider has started"),
+            Some(id) => following(&id, true, "a provider operation is already in progress"),
+            None => following(&self.0.begin(cx).await?, false, "the provider operation has started"),
         })
     }
 
@@ -140,11 +140,11 @@ impl<M: Managed> Action for Upgrade<M> {
                 Ok(seen) if seen.done().is_some() => Ok(self.finish(cx).await),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
-                Ok(_) if was_found => Ok(following("", true, "another operation has ended")),
+                Ok(_) if was_found => Ok(following("", true, "another operation has finished")),
                 Ok(seen) => {
-                    let text = format!("the operation {id} has ended, and it is still {}", seen.shown());
+                    let text = format!("operation {id} finished, but the version is still {}", seen.shown());
                     Err(Failure::transient(text)
-                        .with_hint("see what the operation did; a second attempt starts a new one"))
+                        .with_hint("check the result of the operation; a retry starts a new one"))
                 }
                 Err(failure) => unanswered(cx, handle, failure),
             },
@@ -153,7 +153,8 @@ impl<M: Managed> Action for Upgrade<M> {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let old = before.as_text().ok_or_else(|| Failure::last("the journal has no old version"))?;
+        let old =
+            before.as_text().ok_or_else(|| Failure::last("the journal does not record the old version"))?;
         // The provider performs one operation at a time. It does not matter how this one ends, because the version shows it.
         while let Some(id) = self.0.running(cx).await? {
             drop(self.wait(cx, &id).await);
@@ -172,8 +173,8 @@ impl<M: Managed> Upgrade<M> {
         match self.0.result(cx).await {
             Ok(result) => Progress::Done(result),
             Err(failure) => {
-                let warning = format!("kup does not know the version of the new nodes: {}", failure.message);
-                Progress::Noted(Note::from("the provider has finished").with_warnings([warning]))
+                let warning = format!("cannot read the version of the new nodes: {}", failure.message);
+                Progress::Noted(Note::from("the provider operation has finished").with_warnings([warning]))
             }
         }
     }
@@ -215,7 +216,7 @@ fn following(id: &str, was_found: bool, reason: &str) -> Progress {
 /// Continues to wait although the provider did not answer. An upgrade takes hours, so short network errors
 /// must not stop it, and the user can renew an expired login.
 fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress> {
-    let reason = format!("the provider could not be asked: {}", failure.message);
+    let reason = format!("cannot query the provider: {}", failure.message);
     Ok(pending(&note_silence(cx, handle, failure)?, reason, POLL_INTERVAL))
 }
 
@@ -238,25 +239,27 @@ pub(crate) fn way_back(cx: &Context) -> Duration {
 /// Refuses a way back that is longer than the provider keeps it open.
 pub(crate) fn check_way_back(cx: &Context, provider: &str, findings: &mut Findings) {
     if way_back(cx) > WAY_BACK {
-        let text = format!("{provider} keeps a way back open for 7 days at most: set a shorter `way_back`");
+        let text = format!("{provider} limits the rollback window to 7 days: set a shorter `way_back`");
         findings.refuse_text(text);
     }
 }
 
 /// Returns the finding for a node group whose kubelets would be too old for the control plane.
 pub(crate) fn too_old(what: &str, name: &str, version: impl Display, to: impl Display) -> String {
-    format!("{what} {name} has {version}, too old for {to}: upgrade it first")
+    format!("{what} {name} runs {version}, which is too old for {to}: upgrade it first")
 }
 
 /// Warns that the provider did not say which versions it offers.
 pub(crate) fn warn_of_unknown_offer(provider: &str, wanted: &str, why: &str, findings: &mut Findings) {
-    let text = format!("kup does not know whether {provider} offers {wanted}: {why}");
-    findings.warn(nameless(text).with_hint("if it does not, the run stops before it has changed a version"));
+    let text = format!("cannot check whether {provider} offers {wanted}: {why}");
+    findings.warn(nameless(text).with_hint("if it does not, the run stops before it changes any version"));
 }
 
 /// Parses the version of a cluster.
 pub(crate) fn cluster_version<V: FromStr>(name: &str, text: &str) -> Result<V> {
-    format!("v{text}").parse().map_err(|_| Failure::last(format!("cluster {name} has the version `{text}`")))
+    format!("v{text}")
+        .parse()
+        .map_err(|_| Failure::last(format!("cluster {name} reports an invalid version `{text}`")))
 }
 
 /// Runs a read-only provider command on the local machine and parses its JSON output. In the line, `{cluster}` is an argument of the
@@ -285,15 +288,17 @@ async fn run(cx: &Context, command: Command) -> Result<Json> {
     let output = Host::here(cx).run(command).await?;
     if output.code == 127 {
         let program = what.split(' ').next().unwrap_or_default().to_string();
-        return Err(Failure::last(format!("there is no `{program}` on this machine"))
-            .with_hint("install the provider's command, log in, and try what `kup plan` shows by hand"));
+        return Err(Failure::last(format!("`{program}` is not installed on this machine")).with_hint(
+            "install the provider's CLI, log in, and test it with the commands that `kup plan` shows",
+        ));
     }
     let output = failure::expect(&what, output)?;
     if output.stdout.trim().is_empty() {
         return Ok(Json::Null);
     }
     serde_json::from_str(&output.stdout).map_err(|error| {
-        Failure::last(format!("`{what}` printed no JSON: {error}")).with_output(failure::tail(&output.stdout))
+        Failure::last(format!("`{what}` did not print valid JSON: {error}"))
+            .with_output(failure::tail(&output.stdout))
     })
 }
 

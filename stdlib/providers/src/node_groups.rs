@@ -10,7 +10,7 @@ use crate::one_by_one::Several;
 use crate::{other_nodes, owner};
 use stdlib::verb::*;
 
-const HINT: &str = "run the playbook again: it upgrades what is left";
+const HINT: &str = "run the playbook again to upgrade the rest";
 
 /// A verb that upgrades one node group, and can list all groups.
 #[async_trait]
@@ -49,11 +49,11 @@ pub(crate) fn check_leave<G: NodeGroups>(
     let named = named_in_leave(cx)?;
     let upgraded = known.iter().copied().filter(|name| !named.iter().any(|left| left == name));
     for name in named.iter().filter(|name| !known.contains(&name.as_str())) {
-        let text = format!("`leave` names `{name}`, but the cluster has no such {}", G::WHAT);
+        let text = format!("`leave` lists `{name}`, but the cluster has no such {}", G::WHAT);
         match dsl::nearest(name, upgraded.clone()) {
             Some(meant) => findings
                 .refuse(nameless(text).with_hint(format!("did you mean `{meant}`? kup would upgrade it"))),
-            None => findings.warn(nameless(text).with_hint(format!("it has {}", known.join(", ")))),
+            None => findings.warn(nameless(text).with_hint(format!("the cluster has {}", known.join(", ")))),
         }
     }
     Ok(())
@@ -63,9 +63,9 @@ pub(crate) fn check_leave<G: NodeGroups>(
 pub(crate) fn add_broken<G: NodeGroups>(name: &str, state: &str, is_left: bool, findings: &mut Findings) {
     let text = format!("{} {name} is {state}", G::WHAT);
     if is_left {
-        findings.warn(nameless(text).with_hint("this run leaves it out; repair it before the next upgrade"));
+        findings.warn(nameless(text).with_hint("this run excludes it; fix it before the next upgrade"));
     } else {
-        findings.refuse(nameless(text).with_hint("repair it, or add it to the list `leave`"));
+        findings.refuse(nameless(text).with_hint("fix it, or add it to `leave`"));
     }
 }
 
@@ -112,7 +112,7 @@ impl<G: NodeGroups> Several for EmptyGroups<G> {
     }
 
     fn none_left(&self) -> String {
-        format!("no {} without nodes needs an upgrade", G::WHAT)
+        format!("no empty {} needs an upgrade", G::WHAT)
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
     let mut groups = part.list(cx).await?;
     let mut findings = Findings::default();
     for name in left.iter().filter(|name| groups.iter().any(|(group, _)| group == *name)) {
-        findings.note(format!("{} {name} was left out", G::WHAT));
+        findings.note(format!("{} {name} was excluded", G::WHAT));
     }
     groups.retain(|(name, _)| !left.contains(name));
     for (name, seen) in groups.iter().filter(|(_, seen)| seen.done().is_none()) {
@@ -143,7 +143,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
             {
                 match part.given_up(cx, &node).await {
                     Some(finding) => findings.refuse(finding),
-                    None => late.push(format!("node {name} of {} {group} runs {kubelet}", G::WHAT)),
+                    None => late.push(format!("node {name} in {} {group} runs {kubelet}", G::WHAT)),
                 }
             }
             _ => others.push(format!("{name} ({kubelet})")),
@@ -157,7 +157,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
         return Err(Failure::transient(late.join("; ")).with_hint(HINT));
     }
     late.into_iter().for_each(|text| findings.refuse_text(text));
-    findings.conclude(format!("{} at the target", count(groups.len(), G::WHAT)), HINT)
+    findings.conclude(format!("{} at the target version", count(groups.len(), G::WHAT)), HINT)
 }
 
 /// Returns whether a kubelet is older than the target of the step, which is a version or a minor release.

@@ -31,18 +31,19 @@ impl Owner {
 
     /// Returns the warning for some of its nodes. `group` is the provider's name for a node group.
     fn warning(self, nodes: &str, group: &str) -> Finding {
-        const AT_ONCE: &str = "as soon as the control plane is new, outside of kup's window and approvals";
-        const HOLD: &str = "to hold them back, give each NodePool a disruption budget with `nodes: \"0\"`";
+        const AT_ONCE: &str =
+            "as soon as the control plane is upgraded, regardless of kup's maintenance window and approvals";
+        const HOLD: &str = "to prevent this, give each NodePool a disruption budget with `nodes: \"0\"`";
         let (text, hint) = match self {
-            Owner::Karpenter => (format!("Karpenter can replace {nodes} {AT_ONCE}"), HOLD),
+            Owner::Karpenter => (format!("Karpenter may replace {nodes} {AT_ONCE}"), HOLD),
             Owner::AutoMode => (format!("EKS Auto Mode replaces {nodes} {AT_ONCE}"), HOLD),
             Owner::Fargate => (
-                format!("Fargate keeps the old version on {nodes} until their pods start again"),
+                format!("Fargate keeps the old version on {nodes} until their pods are recreated"),
                 "after the upgrade, restart their workloads: `kubectl rollout restart`",
             ),
             Owner::User => (
-                format!("kup does not upgrade self-managed nodes, which are in no {group}: {nodes}"),
-                "after the control plane, upgrade them with the tool that created them",
+                format!("kup does not upgrade self-managed nodes, which belong to no {group}: {nodes}"),
+                "after the control plane upgrade, upgrade them with the tool that created them",
             ),
         };
         nameless(text).with_hint(hint)
@@ -70,9 +71,9 @@ pub(crate) fn warn_of_old_ones(nodes: &[String], findings: &mut Findings) {
         return;
     }
     let text =
-        format!("the old version stays on {}: {}", count(nodes.len(), "node"), first_of(nodes, MOST_NAMED));
+        format!("the old version remains on {}: {}", count(nodes.len(), "node"), first_of(nodes, MOST_NAMED));
     findings.warn(OLD_NODES.here(text).with_hint(
-        "they are left out, or in no group: upgrade them yourself, unless Karpenter or the provider replaces them",
+        "they are excluded or belong to no group: upgrade them yourself, unless Karpenter or the provider replaces them",
     ));
 }
 

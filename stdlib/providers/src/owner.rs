@@ -7,13 +7,13 @@ use stdlib::verb::*;
 /// A word in the name or the value of a tag, the tool that it stands for, and the place of the version there. eksctl creates stacks
 /// of CloudFormation, so it comes first.
 const TOOLS: [(&str, &str, &str); 7] = [
-    ("terraform", "Terraform", "its files"),
-    ("terragrunt", "Terraform", "its files"),
-    ("opentofu", "OpenTofu", "its files"),
+    ("terraform", "Terraform", "its configuration"),
+    ("terragrunt", "Terraform", "its configuration"),
+    ("opentofu", "OpenTofu", "its configuration"),
     ("pulumi", "Pulumi", "its program"),
-    ("crossplane", "Crossplane", "its resource of this cluster"),
+    ("crossplane", "Crossplane", "the cluster's managed resource"),
     ("eksctl.io", "eksctl", "its ClusterConfig"),
-    ("cloudformation", "CloudFormation", "the template of the stack"),
+    ("cloudformation", "CloudFormation", "the stack template"),
 ];
 
 /// Warns if the tags of a cluster name a tool that owns its version.
@@ -26,9 +26,8 @@ pub(crate) fn warn(tags: &Json, findings: &mut Findings) {
         };
         let Some((tag, _)) = tags.iter().find(has_word) else { continue };
 
-        let text = format!(
-            "{tool} keeps its own record of the version, as the tag `{tag}` shows; it can ask the provider for the old one again"
-        );
+        let text =
+            format!("{tool} manages this cluster (tag `{tag}`), and may try to restore the old version");
         let hint = format!("set the new version in {place} before {tool} runs again: `kup doc managed`");
         return findings.warn(OTHER_TOOL.here(text).with_hint(hint));
     }

@@ -50,18 +50,18 @@ pub(crate) async fn compare(
     match (evidence(cx, kube, provided).await?, provided.hosts().next()) {
         (Evidence::Same, _) => {}
         (Evidence::Other(why), _) => findings.refuse(OTHER_CLUSTER.here(format!(
-            "the kubeconfig leads to another cluster{at} than {name}: {why}; log in to it with `{login}`"
+            "the kubeconfig points to a different cluster{at} than {name}: {why}; switch with `{login}`"
         ))),
         (Evidence::None, Some(endpoint)) if !known.is_empty() => findings.refuse(UNPROVEN_CLUSTER.here(format!(
-            "nothing shows that the kubeconfig leads to {name}: it leads to {known}, and {name} is at {endpoint}; log in to it with `{login}`"
+            "cannot verify that the kubeconfig points to {name}: it points to {known}, but {name} is at {endpoint}; switch with `{login}`"
         ))),
         (Evidence::None, _) if cx.inventory.version.is_none() => {}
         (Evidence::None, _) => {
-            let text = format!("nothing but its version shows that the kubeconfig leads to {name}");
-            findings.warn(UNPROVEN_CLUSTER.here(text).with_hint(format!("to be sure, log in with `{login}`")));
+            let text = format!("only the version suggests that the kubeconfig points to {name}");
+            findings.warn(UNPROVEN_CLUSTER.here(text).with_hint(format!("to be sure, run `{login}`")));
         }
     }
-    Ok(if known.is_empty() { at } else { format!("; the kubeconfig leads to it{at}") })
+    Ok(if known.is_empty() { at } else { format!("; the kubeconfig points to it{at}") })
 }
 
 /// The result of a comparison of the two clusters.
@@ -83,7 +83,7 @@ async fn evidence(cx: &Context, kube: &kube::Client, provided: &ProviderCluster<
         let map = api::find_in::<ConfigMap>("read kube-root-ca.crt", kube, api::SYSTEM, "kube-root-ca.crt");
         let found = certificates(&map.await?.and_then(|map| map.data?.remove("ca.crt")).unwrap_or_default());
         if !found.is_empty() {
-            return same_or(!found.is_disjoint(&wanted), "it has another certificate authority".to_string());
+            return same_or(!found.is_disjoint(&wanted), "its CA certificate differs".to_string());
         }
     }
     let groups: BTreeSet<&String> =

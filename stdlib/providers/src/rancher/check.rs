@@ -36,17 +36,15 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
     nodes.iter().flat_map(|(_, units)| units).for_each(|unit| findings.refuse(unit.clone()));
     if !unclear.is_empty() {
         let unclear = unclear.join(", ");
-        let text = format!(
-            "no release has archives of these names, so kup does not know whether they have the images of {version}: {unclear}"
-        );
-        findings
-            .warn(nameless(text).with_hint("a node without a registry needs these images in that folder"));
+        let text =
+            format!("cannot tell whether these custom archives contain the {version} images: {unclear}");
+        findings.warn(nameless(text).with_hint("air-gapped nodes need the images in that directory"));
     }
     let store = datastore(cx, distribution, version, &mut findings).await?;
     if *distribution == RKE2 {
         ingress::check(cx, version, &mut findings).await?;
     }
-    findings.conclude(format!("{} nodes reach {version}; {store}", nodes.len()), "")
+    findings.conclude(format!("{} nodes can download {version}; {store}", nodes.len()), "")
 }
 
 /// Returns whether a unit is `active`, or `enabled` so that it starts with the next boot. Returns `None` if it is neither.
@@ -65,7 +63,7 @@ async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Fin
     for unit in [K3S.server, K3S.agent, RKE2.server, RKE2.agent].into_iter().filter(|unit| *unit != own) {
         let Some(state) = in_use(host, unit).await? else { continue };
         let text = format!(
-            "{name} runs {own}, but its unit {unit} is also {state}: the node can break at its next boot"
+            "{name} runs {own}, but the unit {unit} is also {state}: the node may break on its next boot"
         );
         found.push(nameless(text).with_hint(format!("run `systemctl disable --now {unit}` on {name}")));
     }
@@ -76,9 +74,10 @@ async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Fin
 /// would downgrade the node again later. <https://github.com/rancher/rancher/issues/46246>
 async fn agent(host: &Host) -> Result<()> {
     let Some(state) = in_use(host, "rancher-system-agent").await? else { return Ok(()) };
-    Err(Failure::last(format!("Rancher manages {}: its unit rancher-system-agent is {state}", host.name))
+    Err(Failure::last(format!("Rancher manages {}: the unit rancher-system-agent is {state}", host.name))
         .with_hint(
-            "upgrade this cluster in Rancher, which would take the nodes back to the version that it knows; if the cluster has left Rancher: `systemctl disable --now rancher-system-agent` on every node",
+            "upgrade this cluster in Rancher, which would otherwise revert the nodes; if Rancher no \
+             longer manages it, run `systemctl disable --now rancher-system-agent` on every node",
         ))
 }
 
@@ -103,7 +102,7 @@ async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
             && let Some(node) = selected
         {
             let name = api::full_name(&plan.metadata);
-            return Err(Failure::last(format!("the system-upgrade-controller upgrades {} and others, too: plan {name}", node.name))
+            return Err(Failure::last(format!("the system-upgrade-controller also upgrades {} and other nodes, with plan {name}", node.name))
                 .with_hint("let that plan upgrade the cluster, or delete it first: `kubectl get plans.upgrade.cattle.io -A`"));
         }
     }
@@ -129,8 +128,8 @@ async fn images(host: &Host, data: &str, release: &Release, version: &Version) -
         let path = format!("{folder}/{name}");
         let found = host.ask(Command::read(["sha256sum", &path]).as_root()).await?;
         if !found.starts_with(hash) {
-            return Err(Failure::last(format!("{path} on {} is not that of {version}", host.name))
-                .with_hint("without a registry, the images of a release must be there before its binary: put the archive of the new release into that folder on every node"));
+            return Err(Failure::last(format!("{path} on {} does not belong to {version}", host.name))
+                .with_hint("air-gapped nodes need the new images before the new binary: copy the new image archive to that directory on every node"));
         }
     }
     Ok(None)
@@ -147,17 +146,17 @@ async fn datastore(
     let members = embedded_etcd::members(&cx.inventory);
     if members.is_empty() {
         if args::is(cx, "unsaved", "allow") {
-            return Ok("the datastore is not an embedded etcd, and kup does not save it".to_string());
+            return Ok("the datastore is not embedded etcd, so kup does not back it up".to_string());
         }
         if *distribution == K3S && has_sqlite(cx).await? {
             return Ok("the datastore is SQLite".to_string());
         }
         return Err(Failure::last(format!(
-            "no server of {} has an embedded etcd or SQLite, so kup cannot save its datastore",
+            "no {} server uses embedded etcd or SQLite, so kup cannot back up the datastore",
             distribution.name
         ))
         .with_hint(Advice::new(
-            "save it with the tools of its database first, then allow it: ",
+            "back it up with the database's own tools, then continue with ",
             Remedy::set("unsaved", "allow"),
             "",
         )));

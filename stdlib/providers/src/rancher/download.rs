@@ -17,7 +17,7 @@ impl Action for Download {
         if version_of(&host, &binary.path).await? == binary.version
             || binary::is_ready(&host, &binary).await?
         {
-            return Ok(done(format!("{} {} is there", self.0.name, binary.version)));
+            return Ok(done(format!("{} {} is already downloaded", self.0.name, binary.version)));
         }
         Ok(needs("", binary.version.to_string()))
     }

@@ -14,7 +14,7 @@ const NAME: &str = "ingress-nginx";
 const ARCHIVE: &str = "rke2-images-ingress-nginx";
 const IMAGES: &str = "/var/lib/rancher/rke2/agent/images";
 const CONFIG: &str = "/etc/rancher/rke2/config.yaml";
-const MIGRATE: &str = "move to Traefik first: https://docs.rke2.io/reference/ingress_migration";
+const MIGRATE: &str = "migrate to Traefik first: https://docs.rke2.io/reference/ingress_migration";
 
 /// Adds the findings about the ingress of an upgrade to `to`.
 pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -> Result<()> {
@@ -31,8 +31,8 @@ pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -
         if !lacking.is_empty() {
             let nodes = first_of(&lacking, 5);
             let text =
-                format!("{to} has the images of {NAME} in a separate archive, which is missing on {nodes}");
-            let hint = format!("put the archive {ARCHIVE} of {to} into {IMAGES} on these nodes");
+                format!("{to} ships the {NAME} images in a separate archive, which is missing on {nodes}");
+            let hint = format!("copy the {to} archive {ARCHIVE} to {IMAGES} on these nodes");
             findings.refuse(ADDON.at(ARCHIVE, text).with_hint(hint));
         }
     }
@@ -51,7 +51,7 @@ pub(super) async fn check(cx: &Context, to: &Version, findings: &mut Findings) -
     for node in servers {
         let (selected, file) = selected(&Host::named(cx, node)).await?;
         if !selected.is_empty() && selected.iter().all(|name| name == NAME) {
-            causes.push(format!("{file} on {} has `ingress-controller: {NAME}`", node.name));
+            causes.push(format!("{file} on {} sets `ingress-controller: {NAME}`", node.name));
         }
     }
     if !causes.is_empty() {

@@ -19,15 +19,13 @@ impl Action for Install {
             return Ok(done(format!("{} at {wanted}", self.0.name)));
         }
         if host.is_control_plane() && wanted.minor() < now.minor() {
-            let text = format!("{} has {now}, which cannot go back to {wanted}", host.name);
-            let hint = "a server goes back only with its datastore from before the upgrade: restore its snapshot with the old version";
+            let text = format!("{} runs {now} and cannot be downgraded to {wanted}", host.name);
+            let hint = "to downgrade a server, restore its pre-upgrade snapshot with the old version";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
         if K3sArgs::of(cx)?.in_place && wanted.minor() != now.minor() {
-            let text = format!(
-                "{} has {now}, and a node needs a drain before it gets another minor version",
-                host.name
-            );
+            let text =
+                format!("{} runs {now}, and must be drained before its minor version changes", host.name);
             let hint = Advice::new("let kup drain it: ", Remedy::set("in_place", false), "");
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
@@ -57,7 +55,7 @@ impl Action for Install {
         let binary = wanted(self.0, cx, &Host::of(cx)?).await?;
         let mut all = binary.downloads(args::text(cx, "from")?, self.0.releases).to_vec();
         all.push(Download::Unknown(format!(
-            "kup does not know the images of {} {}; the page of this release lists them",
+            "kup has no image list for {} {}; see the release page",
             self.0.name, binary.version
         )));
         Ok(all)

@@ -24,7 +24,8 @@ impl Action for Restart {
         let name = self.0.name;
         let settings = Layout::read(self.0, &host).await?.config;
         let files = [settings.as_str(), &format!("{settings}.d")];
-        freshness::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} runs")).await
+        freshness::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} is running"))
+            .await
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {

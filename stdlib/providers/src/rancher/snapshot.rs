@@ -25,11 +25,11 @@ impl Action for Snapshot {
         if !exists(&host, &token).await? {
             let unit = self.0.unit(&host);
             return Err(Failure::last(format!(
-                "{} has no {token}, so kup does not find its data",
+                "{} has no {token}, so kup cannot find the data directory",
                 host.name
             ))
             .with_hint(format!(
-                "kup takes `data-dir` from the unit {unit} and its configuration files; write it there"
+                "set `data-dir` in the unit {unit} or its configuration files, where kup looks for it"
             )));
         }
         Ok(needs("", path))
@@ -89,8 +89,8 @@ async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
     let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
     // All times in the names have the same number of digits, so the last name is the newest one.
     let newest = listed.lines().filter(|name| name.starts_with(base)).max();
-    let text = format!("no snapshot {base} is in {folder} of {}", host.name);
-    let hint = "kup takes `etcd-snapshot-dir` and `data-dir` from the unit and its configuration files; write them there";
+    let text = format!("snapshot {base} not found in {folder} on {}", host.name);
+    let hint = "set `etcd-snapshot-dir` and `data-dir` in the unit or its configuration files, where kup looks for them";
     newest.map(|name| format!("{folder}/{name}")).ok_or_else(|| Failure::last(text).with_hint(hint))
 }
 

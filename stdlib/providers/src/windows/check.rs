@@ -25,7 +25,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     let gone = try_together(asked.collect()).await?.concat();
     if !gone.is_empty() {
         return Err(Failure::last(gone.join("; ")).with_hint(
-            "take it out of that script, which kubeadm does not write, and restart the kubelet once",
+            "kubeadm does not manage that script: remove the flag from it, and restart the kubelet",
         ));
     }
     Ok(match hosts.len() {

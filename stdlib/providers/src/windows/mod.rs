@@ -46,8 +46,8 @@ impl Program {
         let from = args::text(cx, "from")?.trim_end_matches('/');
         if !from.split_once("://").is_some_and(|(scheme, _)| ["https", "http", "file"].contains(&scheme)) {
             // curl could read this as an option or as a host name.
-            return Err(Failure::last(format!("`{from}` is no address"))
-                .with_hint("write it like https://mirror.example/release or file:///C:/kubernetes"));
+            return Err(Failure::last(format!("`{from}` is not a URL"))
+                .with_hint("use a URL such as https://mirror.example/release or file:///C:/kubernetes"));
         }
         let address = format!("{from}/{version}/bin/windows/{}/{name}.exe", binary::arch(host));
         Ok(Program { path: path_of(host, name).await?, version, address })

@@ -84,9 +84,9 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Problem>
     match status.as_str() {
         "Running" => Ok(reports(cx, host, handle).await),
         "StartPending" | "StopPending" | "ContinuePending" => {
-            Ok(Some(format!("waiting for the kubelet of {} to start", host.name).into()))
+            Ok(Some(format!("waiting for the kubelet on {} to start", host.name).into()))
         }
-        other => Err(Failure::transient(format!("the kubelet of {} does not stay up: {other}", host.name))
+        other => Err(Failure::transient(format!("the kubelet on {} keeps crashing: {other}", host.name))
             // If the kubelet exits immediately, a service wrapper may set the state to `Paused`: nssm: service.cpp, throttle_restart
             .with_hint(format!(
                 "see C:\\var\\log\\kubelet and `Get-EventLog -LogName System -Newest 40` on {}",
