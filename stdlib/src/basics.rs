@@ -149,7 +149,7 @@ pub(crate) fn steady(
 ) -> Progress {
     match missing {
         None if is_last_check(passes) => Progress::Done(Value::Text(result.to_string())),
-        None => pending(&Value::Number(1), format!("{holds}; is it stable?"), again),
+        None => pending(&Value::Number(1), format!("{holds}; checking that it is stable"), again),
         Some(missing) => pending(&Value::Number(0), missing, again),
     }
 }

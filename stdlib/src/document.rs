@@ -18,7 +18,7 @@ const KEPT: usize = 16;
 const KEPT_SIZE: usize = 64 << 10;
 
 /// The hint for a file that exceeds a limit.
-const SPLIT: &str = "split the file, and use one step for each part";
+const SPLIT: &str = "split the file, and use one step per part";
 
 /// The documents of a configuration. All its readers share them.
 type Documents = Vec<Arc<Json>>;
@@ -31,7 +31,7 @@ thread_local! {
 pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>> {
     let refuse_large = |size: usize| match size > SIZE {
         true => {
-            let text = format!("{path} has {} MiB, and kup reads at most {} MiB", size >> 20, SIZE >> 20);
+            let text = format!("{path} is {} MiB, but the limit is {} MiB", size >> 20, SIZE >> 20);
             Err(Failure::last(text).with_hint(SPLIT))
         }
         false => Ok(()),
@@ -62,18 +62,18 @@ pub(crate) fn no_pipe(path: &str) -> Result<()> {
     if !file::is_pipe(path) {
         return Ok(());
     }
-    Err(Failure::last(format!("{path} is a pipe, and more than one program reads this file"))
-        .with_hint("save what the command prints to a file, and name that file"))
+    Err(Failure::last(format!("{path} is a pipe, but this file must be read more than once"))
+        .with_hint("save the output to a file, and pass that file"))
 }
 
 /// Returns the failure for a missing file; `hint` says which file to use.
 pub(crate) fn missing(path: &str, hint: &str) -> Failure {
     let hint = if file::is_pipe(path) {
-        "a pipe ends with the command that started the run: save its output to a file, and start a new run"
+        "a pipe closes when the command that started the run exits: save its output to a file, and start a new run"
     } else {
         hint
     };
-    Failure::last(format!("there is no file {path}")).with_hint(hint).for_certain()
+    Failure::last(format!("{path} does not exist")).with_hint(hint).for_certain()
 }
 
 /// Parses all YAML documents in a text.

@@ -24,8 +24,9 @@ pub(crate) fn add(handle: &Value, fields: &impl Serialize) -> Value {
 /// Reads the fields of a struct from a handle. A step that has no handle yet gets their defaults.
 pub fn read<T: DeserializeOwned>(handle: &Value) -> Result<T> {
     let fields = if matches!(handle, Value::Record(_)) { to_json(handle) } else { json!({}) };
-    serde_json::from_value(fields)
-        .map_err(|error| Failure::last(format!("the journal's handle of this step cannot be read: {error}")))
+    serde_json::from_value(fields).map_err(|error| {
+        Failure::last(format!("cannot read this step's saved state from the journal: {error}"))
+    })
 }
 
 /// A duration that a handle has as a number of milliseconds, for `#[serde(with)]`.

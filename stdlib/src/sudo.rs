@@ -54,7 +54,7 @@ pub async fn nodes_without_root(
             }
             Ok(Err(ShellError::Unreachable { .. } | ShellError::Lost { .. })) => return None,
             Ok(Err(error @ ShellError::Refused(_))) => failure::shell(&error),
-            Err(_) => Failure::last(format!("`sudo sh` did not end within {}s", TIMEOUT.as_secs())),
+            Err(_) => Failure::last(format!("`sudo sh` did not finish within {}s", TIMEOUT.as_secs())),
         };
         let asks = failure::known(&failure.output).is_some_and(|known| known.name == "sudo-password");
         Some(NodeWithoutRoot { node: node.name.clone(), asks, failure })

@@ -48,7 +48,7 @@ pub fn minor(cx: &Context, name: &str) -> Result<Minor> {
     match cx.args.get(name) {
         Some(Value::Minor(minor)) => Ok(*minor),
         Some(Value::Version(version)) => Ok(version.minor()),
-        _ => Err(wrong(name, "a minor release")),
+        _ => Err(wrong(name, "a minor version")),
     }
 }
 
@@ -62,7 +62,7 @@ pub fn duration(cx: &Context, name: &str) -> Result<Duration> {
 
 /// Returns an argument that is a text or a path.
 pub fn text<'a>(cx: &'a Context, name: &str) -> Result<&'a str> {
-    cx.args.get(name).and_then(Value::as_text).ok_or_else(|| wrong(name, "a text"))
+    cx.args.get(name).and_then(Value::as_text).ok_or_else(|| wrong(name, "a string"))
 }
 
 /// Returns a path on the local machine. A relative path starts at the folder of the playbook.
@@ -122,5 +122,5 @@ pub(crate) fn has_node(cx: &Context, name: &str, node: &str) -> bool {
 /// Returns the node of a step: its argument `node`, or the node of its lane.
 pub(crate) fn node_of(cx: &Context) -> Result<&str> {
     let named = node(cx, "node").or(cx.node.as_ref().map(|node| node.name.as_str()));
-    named.ok_or_else(|| Failure::last("the step has no node").with_hint("give it `node=NAME`"))
+    named.ok_or_else(|| Failure::last("the step has no node").with_hint("add `node=NAME`"))
 }

@@ -12,8 +12,8 @@ use crate::inventory::server_addresses;
 use crate::release::removed_flags;
 use crate::verb::*;
 
-const SERVERS: &str = "give each host of an API server of this cluster, and no other, `roles = [\"control-plane\"]` in a \
-    hosts file, and pass it with `--hosts FILE`; see `kup doc hosts`";
+const SERVERS: &str = "in a hosts file, set `roles = [\"control-plane\"]` on exactly the hosts that run \
+    this cluster's API servers, and pass the file with `--hosts FILE`; see `kup doc hosts`";
 
 /// Returns the hosts that run a component, whether they are nodes or not.
 fn hosts(cx: &Context) -> impl Iterator<Item = Host> {
@@ -26,7 +26,7 @@ pub(crate) async fn check_binaries(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     check_servers(cx, &mut findings).await?;
     let all = try_together(hosts(cx).map(|host| check_host(cx, host)).collect()).await?;
-    let summary = format!("{} nodes reach {version}", all.len());
+    let summary = format!("{} nodes can download {version}", all.len());
     all.into_iter().for_each(|found| findings.extend(found));
     findings.conclude(summary, "")
 }
@@ -61,13 +61,11 @@ async fn check_servers(cx: &Context, findings: &mut Findings) -> Result<()> {
     let servers: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.control_plane).collect();
     let Some(kube) = &cx.ports.kube else { return Ok(()) };
     if servers.is_empty() {
-        return Err(Failure::last("kup knows no host that runs an API server")
-            .with_hint(SERVERS)
-            .for_certain());
+        return Err(Failure::last("no known host runs an API server").with_hint(SERVERS).for_certain());
     }
     let published = server_addresses(kube).await?;
     if published.is_empty() {
-        findings.note("the API does not list its servers, so kup trusts the hosts file".to_string());
+        findings.note("the cluster does not list its API servers, so kup trusts the hosts file".to_string());
         return Ok(());
     }
     // Nodes with a published address are control plane nodes, so only other hosts can be missing.
@@ -77,14 +75,13 @@ async fn check_servers(cx: &Context, findings: &mut Findings) -> Result<()> {
     for server in servers {
         let own = addresses(&Host::named(cx, server)).await?;
         if server.outside_cluster && own.is_disjoint(&published) {
-            let text =
-                format!("the {SERVER} of {} does not serve this cluster, or does not run", server.name);
+            let text = format!("{SERVER} on {} is not running, or belongs to another cluster", server.name);
             findings.refuse(nameless(text).with_hint(SERVERS));
         }
         known.extend(own);
     }
     for address in published.difference(&known) {
-        let text = format!("the cluster has an API server at {address}, and kup does not know its host");
+        let text = format!("the API server at {address} matches no known host");
         findings.refuse(nameless(text).with_hint(SERVERS));
     }
     Ok(())
@@ -104,8 +101,8 @@ pub(crate) async fn check_components(cx: &Context) -> Result<String> {
     let nodes = try_together(hosts(cx).map(|host| others(host, wanted.clone())).collect()).await?;
     let others = nodes.concat();
     if others.is_empty() {
-        return Ok(format!("the components of {} nodes are {wanted}", nodes.len()));
+        return Ok(format!("all components on {} nodes run {wanted}", nodes.len()));
     }
-    Err(Failure::last(format!("not {wanted}: {}", others.join(", ")))
-        .with_hint("`kup plan` shows what is left to do"))
+    Err(Failure::last(format!("not at {wanted}: {}", others.join(", ")))
+        .with_hint("`kup plan` shows the remaining steps"))
 }

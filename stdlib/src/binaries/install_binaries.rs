@@ -106,7 +106,7 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
     for _ in 0..MOST_POLLS {
         let is = look().await?;
         missing = match (is.is_active() && is.current, named(name)) {
-            (false, _) => format!("the {name} of {} is {}", host.name, is.unit).into(),
+            (false, _) => format!("{name} on {} is {}", host.name, is.unit).into(),
             (true, Ok(component)) => health_problem(host, component, &is.flags).await.unwrap_or_default(),
             // The kubelet has no health check here. The step that uncordons the node waits for it.
             (true, Err(_)) => Reason::default(),
@@ -116,7 +116,7 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
         }
         cx.ports.clock.sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::transient(format!("{name} {old} is back, and not well: {missing}")))
+    Err(Failure::transient(format!("{name} {old} is restored, but unhealthy: {missing}")))
 }
 
 #[cfg(test)]

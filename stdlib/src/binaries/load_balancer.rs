@@ -42,8 +42,8 @@ pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &
     let ask = || host.ask(Command::read(["iptables", "--version"]).as_root());
     (needs_closing(cx, component, state) && ask().await.is_err()).then(|| {
         format!(
-            "requests can fail while the {SERVER} of {} restarts. To do: install iptables there, or give its unit \
-             `--{DELAY}=20s`",
+            "requests may fail while {SERVER} restarts on {}. Fix: install iptables there, or add \
+             `--{DELAY}=20s` to its unit",
             host.name
         )
     })

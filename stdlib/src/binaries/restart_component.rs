@@ -25,8 +25,14 @@ impl Action for RestartComponent {
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
         // After a crash of kup, the port can still be closed. The next server must not restart then.
         if state.is_active() && state.current && !load_balancer::is_away(cx, &host, name).await? {
-            return freshness::check(cx, &host, host.unit(name), &[], format!("{name} {installed} runs"))
-                .await;
+            return freshness::check(
+                cx,
+                &host,
+                host.unit(name),
+                &[],
+                format!("{name} {installed} is running"),
+            )
+            .await;
         }
         Ok(needs("", installed.to_string()))
     }
@@ -54,7 +60,7 @@ impl Action for RestartComponent {
         };
         let loops = i64::try_from(is.restarts).unwrap_or(i64::MAX) - read_number(Some(handle));
         if loops > 0 || is.unit.starts_with("failed") {
-            let looping = format!("the {name} of {} does not stay up: {}", host.name, is.unit);
+            let looping = format!("{name} on {} keeps crashing: {}", host.name, is.unit);
             let failure = with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
             if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
                 load_balancer::come_back(cx, &host, name).await?;
@@ -63,15 +69,15 @@ impl Action for RestartComponent {
             return Ok(waits(looping));
         }
         if !is.is_active() {
-            return Ok(waits(format!("the {name} of {} is {}", host.name, is.unit)));
+            return Ok(waits(format!("{name} on {} is {}", host.name, is.unit)));
         }
         if !is.current {
-            return Ok(waits(format!("the {name} of {} still runs the binary before", host.name)));
+            return Ok(waits(format!("{name} on {} is still running the old binary", host.name)));
         }
         if let Some(reason) = health_problem(&host, named(name)?, &is.flags).await {
             return Ok(pending(handle, reason, interval));
         }
         load_balancer::come_back(cx, &host, name).await?;
-        Ok(Progress::Done(Value::Text(format!("{name} is well"))))
+        Ok(Progress::Done(Value::Text(format!("{name} is healthy"))))
     }
 }

@@ -94,7 +94,9 @@ impl Backup {
             };
             if is_missing && !has_failed {
                 let path = path.trim_start_matches(GLOB);
-                warn_in_step(format!("`keeps` found no {path} before or after the command"));
+                warn_in_step(format!(
+                    "`keeps` lists {path}, which did not exist before or after the command"
+                ));
             }
         }
 
@@ -183,14 +185,14 @@ impl Backup {
         let path = &edited[0];
         let how = match (self.after.as_ref().and_then(|after| after.get(path)), now.get(path)) {
             (_, None) => "deleted".to_string(),
-            (None, Some(_)) => "created again".to_string(),
+            (None, Some(_)) => "recreated".to_string(),
             (Some(left), Some(now)) if left.hash == now.hash => {
                 format!("changed from {} {} to {} {}", left.mode, left.owner, now.mode, now.owner)
             }
             (Some(_), Some(_)) => "edited".to_string(),
         };
         let mut text =
-            format!("{path} on {} was {how} after this step, so kup has not restored it", host.name);
+            format!("{path} on {} was {how} after this step, so kup did not restore it", host.name);
         if edited.len() > 1 {
             text += &format!(" (also changed: {})", first_of(&edited[1..], 5));
         }
@@ -210,7 +212,7 @@ impl Backup {
             return Failure::last(text).with_hint(hint);
         }
         let hint = format!(
-            "{look}; then skip the step to leave its files as they are, or retry it to undo it and save a copy of the edit"
+            "{look}; then skip the step to keep the files as they are, or retry it to undo the step and save a copy of the edit"
         );
         Failure::last(text).with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY]))
     }
@@ -285,6 +287,6 @@ impl Backup {
 }
 
 fn lost(host: &Host, path: &str, copy: &str) -> Failure {
-    Failure::last(format!("{} no longer has {copy}", host.name))
-        .with_hint(format!("this was {path} before the run: restore it yourself"))
+    Failure::last(format!("the backup {copy} is missing on {}", host.name))
+        .with_hint(format!("it held the original {path}: restore that file manually"))
 }

@@ -21,7 +21,7 @@ impl Action for EnsureLine {
             return Ok(done(format!("{} has {has}", file.path)));
         };
 
-        let current = if old.is_some() { "other content" } else { "no file" };
+        let current = if old.is_some() { "different content" } else { "no file" };
         Ok(needs_with(current, "", replace_file::undo_state(&file, old.is_some()).await?))
     }
 
@@ -82,19 +82,16 @@ impl<'c> Edit<'c> {
     fn new(line: Option<&'c str>, replaces: Option<&str>) -> Result<Edit<'c>> {
         let wrong = |text: &str, hint: &str| Failure::last(text).with_hint(hint).for_certain();
         if line.is_some_and(|line| line.contains(['\n', '\r'])) {
-            return Err(wrong(
-                "the line contains a line break",
-                "use one step for each line, or `write file`",
-            ));
+            return Err(wrong("the line contains a line break", "use one step per line, or `write file`"));
         }
         if line == Some("") || (line.is_none() && replaces.is_none()) {
-            return Err(wrong("the line is empty", "to remove lines, write `none replaces=\"^REGEX\"`"));
+            return Err(wrong("the line is empty", "to remove lines, use `none replaces=\"^REGEX\"`"));
         }
         let Some(pattern) = replaces else { return Ok(Edit { line, replaces: None }) };
         if pattern.is_empty() {
             return Err(wrong(
                 "`replaces` is empty, so it matches every line",
-                "write for example `replaces=\"^port=\"`",
+                "for example, use `replaces=\"^port=\"`",
             ));
         }
 
@@ -103,8 +100,8 @@ impl<'c> Edit<'c> {
             Err(error) => {
                 let error = error.to_string();
                 let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                let text = format!("`{pattern}` is not a regular expression: {why}");
-                Err(wrong(&text, "escape a special character with two backslashes: `\\\\(`"))
+                let text = format!("`{pattern}` is not a valid regular expression: {why}");
+                Err(wrong(&text, "escape special characters with two backslashes: `\\\\(`"))
             }
         }
     }

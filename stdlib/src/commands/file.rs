@@ -45,7 +45,7 @@ impl<'c> File<'c> {
         let size = size.parse().map_err(|_| unreadable())?;
         if !kind.starts_with("regular") {
             let text = format!("{} on {} is a {kind}", self.path, self.host.name);
-            return Err(Failure::last(text).with_hint("write the path of the file itself").for_certain());
+            return Err(Failure::last(text).with_hint("use the path of a regular file").for_certain());
         }
         let user = [uid, user].map(str::to_string);
         let group = [gid, group].map(str::to_string);
@@ -88,8 +88,8 @@ impl<'c> File<'c> {
 }
 
 pub(super) fn not_a_full_path(path: &str) -> Failure {
-    Failure::last(format!("`{path}` is not the full path of a file"))
-        .with_hint("write for example \"/etc/app.conf\"")
+    Failure::last(format!("`{path}` is not an absolute file path"))
+        .with_hint("for example, use \"/etc/app.conf\"")
         .for_certain()
 }
 
@@ -98,7 +98,7 @@ pub(super) fn expect_size(path: &str, size: usize) -> Result<()> {
     if size <= MAX_SIZE {
         return Ok(());
     }
-    let text = format!("{path} is larger than {} MiB, the limit for a file that kup writes", MAX_SIZE >> 20);
+    let text = format!("{path} exceeds the {} MiB limit for files that kup writes", MAX_SIZE >> 20);
     let hint = "download or edit it on the node with `run command`, and list it in `keeps`";
     Err(Failure::last(text).with_hint(hint).for_certain())
 }

@@ -66,7 +66,7 @@ pub(super) async fn read_at_most(host: &Host, paths: &[String], limit: usize) ->
 }
 
 fn odd_name(host: &Host, line: &str) -> Failure {
-    let text = format!("a file name on {} contains a line break, or is not UTF-8", host.name);
+    let text = format!("a file name on {} contains a line break or is not valid UTF-8", host.name);
     Failure::last(text).with_output(failure::tail(line)).with_hint("rename the file")
 }
 

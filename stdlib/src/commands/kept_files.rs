@@ -22,7 +22,7 @@ pub(super) async fn check(cx: &Context, host: &Host) -> Result<()> {
         // A command would change the target of a symlink, which its copy does not contain.
         if states.get(path).is_some_and(|state| state.kind != "file" && !state.is_directory()) {
             let text = format!("{path} on {} is a symlink or a special file", host.name);
-            let hint = "keep the file that it points to, or the directory that contains it";
+            let hint = "list its target in `keeps`, or the directory that contains it";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
     }
@@ -69,7 +69,7 @@ impl Action for RestoreKeptFiles {
     async fn check(&self, cx: &Context) -> Result<Check> {
         Ok(match find(cx, &Host::of(cx)?, id_of_step(cx), "paths").await? {
             Some(_) => needs("", ""),
-            None => done("the command has not started, or its files are restored"),
+            None => done("the command never started, or its files are already restored"),
         })
     }
 
@@ -106,7 +106,7 @@ fn paths(cx: &Context) -> Result<Vec<String>> {
         }
         if [",/", " /", "\n", "{", "**", "$", "`"].iter().any(|syntax| written.contains(*syntax)) {
             let text = format!("`keeps` cannot expand `{written}`");
-            let hint = "write one string for each path, with only `*`, `?` and `[...]` as patterns: `keeps=\"/etc/a\", \"/etc/b.d/*.conf\"`";
+            let hint = "use one string per path, with only `*`, `?` and `[...]` as wildcards: `keeps=\"/etc/a\", \"/etc/b.d/*.conf\"`";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
 

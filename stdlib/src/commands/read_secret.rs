@@ -41,7 +41,7 @@ pub(super) async fn reveal(cx: &Context, value: Option<&Value>) -> Result<Option
     if now != *secret {
         let text = format!("`{line}` on {} no longer prints the same secret", host.name);
         return Err(
-            Failure::last(text).with_hint("save the secret in a file, and let `read secret` print that file")
+            Failure::last(text).with_hint("save the secret to a file, and read that file with `read secret`")
         );
     }
     Ok(Some(content))
@@ -50,7 +50,7 @@ pub(super) async fn reveal(cx: &Context, value: Option<&Value>) -> Result<Option
 /// Runs the command. From now on, its output is masked.
 async fn read(cx: &Context, host: &Host, line: &str) -> Result<(Secret, String)> {
     let output = host.run(Command { sensitive: true, ..reading_line(cx, host, line) }).await?;
-    let hint = format!("kup hides its output: run `{line}` on {} to see it", host.name);
+    let hint = format!("the output is hidden: run `{line}` on {} to see it", host.name);
     if !output.ok() {
         return Err(Failure::transient(format!("exit code {}", output.code)).with_hint(hint));
     }
@@ -62,7 +62,7 @@ async fn read(cx: &Context, host: &Host, line: &str) -> Result<(Secret, String)>
         return Err(Failure::last("the secret is empty, or too short to mask").with_hint(hint));
     }
     if content.contains(['\0', char::REPLACEMENT_CHARACTER]) {
-        return Err(Failure::last("the secret is not UTF-8").with_hint("add `| base64` to the command"));
+        return Err(Failure::last("the secret is not valid UTF-8").with_hint("add `| base64` to the command"));
     }
 
     // Three digits notice almost every change, and are too few to identify a password.

@@ -15,7 +15,7 @@ pub(super) fn check(cx: &Context) -> Result<()> {
     if !cx.gives || !is_sensitive(cx) {
         return Ok(());
     }
-    let text = "a sensitive output cannot be a result, because the journal stores results";
+    let text = "sensitive output cannot be used as a result, because results are stored in the journal";
     let hint = "use `let key = read secret \"cat FILE\"`, and pass it on with `secret=key` or `stdin=key`";
     Err(Failure::last(text).with_hint(hint).for_certain())
 }
@@ -46,18 +46,18 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
 
     // A pipe has the exit code of its last command, so an earlier one can fail unnoticed.
     if masked.trim().is_empty() && stderr.lines().any(is_from_command) {
-        let text = "its result is empty, and it wrote to stderr";
+        let text = "the command printed nothing to stdout, but wrote to stderr";
         let hint = "fix the error; if an empty result is valid, add `2>/dev/null` to the command";
         return Err(Failure::last(text).with_output(failure::tail(&stderr)).with_hint(hint));
     }
     if masked.len() > LARGEST {
-        let text = format!("its output has {} bytes, but a result can have only {LARGEST}", masked.len());
-        let hint = "let the command write to a file, or add `| tail -n 3` if you need only the last lines";
+        let text = format!("the output is {} bytes, but a result is limited to {LARGEST}", masked.len());
+        let hint = "redirect the output to a file, or add `| tail -n 3` if you need only the last lines";
         return Err(Failure::last(text).with_hint(hint));
     }
     if masked.contains(['\0', char::REPLACEMENT_CHARACTER]) {
-        let text = "its output is not a text in UTF-8, so it cannot be a result";
-        return Err(Failure::last(text).with_hint("let the command write to a file, or add `| base64`"));
+        let text = "the output is not valid UTF-8, so it cannot be used as a result";
+        return Err(Failure::last(text).with_hint("redirect the output to a file, or add `| base64`"));
     }
 
     // A single line is a value, such as a version. Later commands need it without its colours and its newline.
@@ -69,8 +69,8 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
         return Ok(shown(cx, Output { stdout: columns.join("\t"), ..Output::default() }).stdout);
     }
     if masked != printed {
-        let text = "its output contains a secret of this run, and kup stores no secret in a result";
-        return Err(Failure::last(text).with_hint("let the command write to a file, or leave out this line"));
+        let text = "the output contains a secret, which kup never stores in a result";
+        return Err(Failure::last(text).with_hint("redirect the output to a file, or filter out the secret"));
     }
     Ok(masked)
 }

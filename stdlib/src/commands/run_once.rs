@@ -20,15 +20,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
     let host = Host::of(cx)?;
     if let Some(unless) = args::optional_text(cx, "unless") {
         if unless.trim().is_empty() {
-            let text = "`unless` is empty, and an empty command always succeeds: the step would never run";
-            let hint = "leave `unless` out, or write a command that succeeds if the work is done";
+            let text = "`unless` is empty, so it always succeeds and the step would never run";
+            let hint = "remove `unless`, or use a command that succeeds when the work is already done";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
         // The changes of a failed attempt can satisfy `unless`.
         if host.run(reading_line(cx, &host, unless)).await?.ok()
             && !kept_files::is_half_done(cx, &host).await?
         {
-            return Ok(done("`unless` says that it is done"));
+            return Ok(done("already done, according to `unless`"));
         }
     }
     kept_files::check(cx, &host).await?;
@@ -120,7 +120,8 @@ async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>> {
 fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress> {
     match marker {
         Marker::Ended(None) if cx.gives => {
-            let text = format!("it succeeded on {}, but its output was lost when kup stopped", host.name);
+            let text =
+                format!("the command succeeded on {}, but its output was lost when kup stopped", host.name);
             Err(Failure::unknown(text).with_hint(Advice::new("", Remedy::RETRY, " runs it again")))
         }
         Marker::Ended(said) => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
@@ -162,8 +163,9 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
 }
 
 fn half_done(host: &Host) -> Failure {
-    let hint = "check what it did: `kup retry` runs it again, and `kup skip` leaves it out. With `unless=\"...\"`, a command that succeeds if the work is done, kup checks this itself";
-    Failure::unknown(format!("it was started on {}, and its outcome is unknown", host.name))
+    let hint = "check what it did: `kup retry` runs it again, and `kup skip` skips it. To let kup decide, \
+        add `unless=\"...\"` with a command that succeeds when the work is done";
+    Failure::unknown(format!("the command was started on {}, but its outcome is unknown", host.name))
         .with_hint(Advice::with_remedies(hint, vec![Remedy::RETRY, Remedy::SKIP]))
 }
 

@@ -52,13 +52,13 @@ impl Action for RunScript {
 pub(crate) async fn read(cx: &Context, argument: &str) -> Result<(String, String)> {
     let file = args::path(cx, argument)?.display().to_string();
     let Some(script) = document::read(cx, &file).await? else {
-        return Err(document::missing(&file, "a path is relative to the playbook's folder"));
+        return Err(document::missing(&file, "paths are relative to the playbook's directory"));
     };
     let has_windows_line_ends = script.split_once('\n').is_some_and(|(first, _)| first.ends_with('\r'));
     if has_windows_line_ends && is_for_shell(&script) {
         // For example, bash does not know the option in `set -e\r`, and continues after an error.
-        let text = format!("{file} has Windows line ends, which a shell reads as a part of each line");
-        let hint = format!("remove them: `perl -pi -e 's/\\r$//' '{file}'`");
+        let text = format!("{file} has Windows (CRLF) line endings, which break shell scripts");
+        let hint = format!("convert them: `perl -pi -e 's/\\r$//' '{file}'`");
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     Ok((file, script))

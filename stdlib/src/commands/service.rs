@@ -25,8 +25,8 @@ impl State {
             |name: &str| if let Some(Value::Bool(value)) = cx.args.get(name) { Some(*value) } else { None };
         let wanted = State { running: given("running"), enabled: given("enabled") };
         if wanted == State::default() {
-            let hint = "write `running=true`, `enabled=true`, or both; `false` is the opposite";
-            return Err(Failure::last("the step says nothing about the service")
+            let hint = "set `running`, `enabled` or both to `true` or `false`";
+            return Err(Failure::last("the step specifies no state for the service")
                 .with_hint(hint)
                 .for_certain());
         }
@@ -59,8 +59,8 @@ impl<'c> Service<'c> {
         let name = args::text(cx, "name")?;
         // systemctl would take a pattern for many units.
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || ":_.-@\\".contains(c)) {
-            let hint = "write one name as for `systemctl`, for example \"docker\" or \"docker.socket\"";
-            return Err(Failure::last(format!("`{name}` is not the name of a unit"))
+            let hint = "use a single unit name, such as \"docker\" or \"docker.socket\"";
+            return Err(Failure::last(format!("`{name}` is not a valid unit name"))
                 .with_hint(hint)
                 .for_certain());
         }
@@ -150,10 +150,9 @@ impl<'c> Service<'c> {
             return Ok(());
         }
 
-        let text =
-            format!("{} on {} is {}, and not {}", self.name, self.host.name, now.text(), wanted.text());
+        let text = format!("{} on {} is {}, not {}", self.name, self.host.name, now.text(), wanted.text());
         let hint = format!(
-            "see `systemctl status {}` there; a unit without `[Install]` cannot be enabled",
+            "check `systemctl status {}` on that node; a unit without `[Install]` cannot be enabled",
             self.name
         );
         Err(with_journal(&self.host, Failure::last(text).with_hint(hint), self.name).await)

@@ -29,9 +29,11 @@ impl Action for Soak {
         if cx.timeout <= time {
             let timeout = duration_value(cx.timeout);
             let time = duration_value(time);
-            return Err(Failure::last(format!("the timeout of {timeout} ends before the soak of {time}"))
-                .with_hint(format!("give the step a longer timeout: `soak {time} {{ timeout ... }}`"))
-                .for_certain());
+            return Err(Failure::last(format!(
+                "the {timeout} timeout would expire before the {time} soak finishes"
+            ))
+            .with_hint(format!("give the step a longer timeout: `soak {time} {{ timeout ... }}`"))
+            .for_certain());
         }
         Ok(needs("", ""))
     }

@@ -9,10 +9,10 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
     for value in values {
         let (name, content) = value.split_once('=').unwrap_or_default();
         if name.is_empty() {
-            return Err(format!("`{value}` is not a value with a name, such as `PORT=8080`"));
+            return Err(format!("`{value}` is not a NAME=VALUE pair, such as `PORT=8080`"));
         }
         if named.insert(name, content).is_some() {
-            return Err(format!("`{name}` has two values"));
+            return Err(format!("`{name}` is set twice"));
         }
     }
     let mut filled = String::with_capacity(text.len());
@@ -27,10 +27,10 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
         let line = || text[..text.len() - after.len()].matches('\n').count() + 1;
         // The message must not quote the next lines, which can contain a password.
         let Some((name, after)) = after.split_once('}').filter(|(name, _)| !name.contains('\n')) else {
-            return Err(format!("line {} has a `${{` without its `}}`", line()));
+            return Err(format!("line {} has a `${{` without a closing `}}`", line()));
         };
         let Some(content) = named.get(name) else {
-            return Err(format!("line {} has `${{{name}}}`, and `values` has no `{name}`", line()));
+            return Err(format!("line {} uses `${{{name}}}`, but `values` does not set `{name}`", line()));
         };
         used.insert(name);
         filled.extend([before, *content]);
@@ -38,7 +38,7 @@ pub(super) fn fill(text: &str, values: &[String]) -> Result<String, String> {
     }
     filled.push_str(rest);
     match named.keys().find(|name| !used.contains(*name)) {
-        Some(name) => Err(format!("`values` has `{name}`, and the text has no `${{{name}}}`")),
+        Some(name) => Err(format!("`values` sets `{name}`, but the content does not use `${{{name}}}`")),
         None => Ok(filled),
     }
 }

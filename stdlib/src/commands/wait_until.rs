@@ -20,8 +20,8 @@ impl Action for WaitUntil {
     async fn check(&self, cx: &Context) -> Result<Check> {
         result::check(cx)?;
         if args::duration(cx, "every")?.is_zero() {
-            return Err(Failure::last("`every=0s` would run the command without a pause")
-                .with_hint("write for example `every=10s`")
+            return Err(Failure::last("`every=0s` would run the command in a busy loop")
+                .with_hint("for example, use `every=10s`")
                 .for_certain());
         }
         Ok(needs("", ""))

@@ -28,11 +28,11 @@ impl Action for WriteFile {
         let Some(old) = old else { return Ok(needs_with("no file", "", before)) };
         let Some(content) = content else { return Ok(needs_with("", "", before)) };
         if file.hash().await? != hash::of(&content) {
-            return Ok(needs_with("other content", "", before));
+            return Ok(needs_with("different content", "", before));
         }
         let has_owner = owner.is_none_or(|(user, group)| old.belongs_to(user, group));
         if old.mode == mode && has_owner {
-            return Ok(done(format!("{} has this content", file.path)));
+            return Ok(done(format!("{} is up to date", file.path)));
         }
         let wanted = args::optional_text(cx, "owner").map_or_else(|| old.owner(), str::to_string);
         Ok(needs_with(format!("{:o} {}", old.mode, old.owner()), format!("{mode:o} {wanted}"), before))
@@ -110,13 +110,13 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Vec<u8>> {
             return Ok(read_secret::reveal(cx, secret).await?.unwrap_or_default().into_bytes());
         }
         _ => {
-            let hint = "use either `from`, `text` or `secret`; a template takes `secrets={ name: \"TOKEN\", value: token }`";
-            return Err(Failure::last("the content must come from one place").with_hint(hint).for_certain());
+            let hint = "use one of `from`, `text` and `secret`; for secrets in a template, use `secrets={ name: \"TOKEN\", value: token }`";
+            return Err(Failure::last("the content needs exactly one source").with_hint(hint).for_certain());
         }
     }
 
     let path = args::path(cx, "from")?.display().to_string();
-    let missing = || document::missing(&path, "a path is relative to the playbook's folder");
+    let missing = || document::missing(&path, "paths are relative to the playbook's directory");
     // A huge file must not fill the memory first.
     file::expect_size(&path, std::fs::metadata(&path).map_or(0, |about| about.len() as usize))?;
     if values.is_empty() {
@@ -132,8 +132,8 @@ async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
     for named in named_secrets(cx) {
         let name = read_text(named.get("name"));
         if name.is_empty() || name.contains('=') {
-            let text = format!("`{name}` is not a valid name for a secret");
-            return Err(Failure::last(text).with_hint("write for example `name: \"TOKEN\"`").for_certain());
+            let text = format!("`{name}` is not a valid secret name");
+            return Err(Failure::last(text).with_hint("for example, use `name: \"TOKEN\"`").for_certain());
         }
 
         let content = match named.get("value") {
@@ -168,8 +168,8 @@ fn mode(cx: &Context, old: Option<&Attributes>) -> Result<u32> {
     };
     match u32::from_str_radix(text, 8) {
         Ok(mode @ ..=0o7777) => Ok(mode),
-        Ok(_) | Err(_) => Err(Failure::last(format!("`{text}` is not the mode of a file"))
-            .with_hint("write it as for `chmod`, for example `mode=\"640\"`")
+        Ok(_) | Err(_) => Err(Failure::last(format!("`{text}` is not a valid file mode"))
+            .with_hint("use an octal mode, such as `mode=\"640\"`")
             .for_certain()),
     }
 }
@@ -181,8 +181,8 @@ fn owner(cx: &Context) -> Result<Option<(&str, &str)>> {
         Some((user, group)) if !user.is_empty() && !group.is_empty() && !user.starts_with('-') => {
             Ok(Some((user, group)))
         }
-        Some(_) | None => Err(Failure::last(format!("`{text}` is not a user with a group"))
-            .with_hint("write for example `owner=\"root:root\"`")
+        Some(_) | None => Err(Failure::last(format!("`{text}` is not in the form USER:GROUP"))
+            .with_hint("for example, use `owner=\"root:root\"`")
             .for_certain()),
     }
 }

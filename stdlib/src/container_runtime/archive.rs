@@ -71,7 +71,7 @@ impl<'a> Store<'a> {
     /// Returns the addresses of the archive and of its hash.
     pub(super) fn addresses(&self, cx: &Context, host: &Host) -> Result<[String; 2]> {
         let Some(archive) = TABLE.archive.iter().find(|archive| archive.program == self.program) else {
-            return Err(Failure::last(format!("kup knows no archives of {}", self.program)));
+            return Err(Failure::last(format!("kup cannot install {} from a tarball", self.program)));
         };
         let path = archive.address.replace("{release}", &self.release).replace("{arch}", binary::arch(host));
 
@@ -82,7 +82,7 @@ impl<'a> Store<'a> {
 
     /// Checks that the node has room, and returns the command that fills the store.
     pub(super) async fn fetch_command(&self, cx: &Context, host: &Host) -> Result<Command> {
-        let what = format!("the files of {} {}", self.program, self.release);
+        let what = format!("the {} {} files", self.program, self.release);
         host.expect_room(&[self.folder], SIZE, &what).await?;
 
         let [address, hash] = self.addresses(cx, host)?;
@@ -94,11 +94,11 @@ impl<'a> Store<'a> {
         let failure = match release_of(host, &self.file()).await {
             Ok(release) if numbers(&release) == numbers(&self.release) => return Ok(()),
             Ok(release) => {
-                Failure::last(format!("the archive of {} {} contains {release}", self.program, self.release))
+                Failure::last(format!("the {} {} tarball contains {release}", self.program, self.release))
             }
             Err(failure) => {
                 let text = format!("{} {} does not run on {}", self.program, self.release, host.name);
-                let hint = "with an older glibc, serve the archive `containerd-static-` under the usual name in `runtime_mirror`";
+                let hint = "for an older glibc, serve the `containerd-static-` tarball under the regular name from `runtime_mirror`";
                 Failure { message: text, ..failure.clone() }.because(failure.message).with_hint(hint)
             }
         };
@@ -122,7 +122,7 @@ async fn newest_offered(
     patches: &[Store<'_>],
 ) -> Result<usize> {
     let Installed { program, goal, .. } = installed;
-    let hint = format!("name an exact release, such as {goal}.0, or another mirror in `runtime_mirror`");
+    let hint = format!("set an exact version, such as {goal}.0, or a different `runtime_mirror`");
 
     let mut hashes = Vec::new();
     for patch in patches {
@@ -131,11 +131,11 @@ async fn newest_offered(
     }
     let args: Vec<&str> = ["offered", ""].into_iter().chain(hashes.iter().map(String::as_str)).collect();
     let output = host.run(host.with_proxies(Command { changes: false, ..script(&args) }).await?).await?;
-    let what = format!("the search for the newest {program} {goal} on {}", host.name);
+    let what = format!("the search for the latest {program} {goal} on {}", host.name);
     failure::expect_work(&what, &output).map_err(|failure| failure.with_hint(&hint))?;
 
     let newest = hashes.iter().rposition(|hash| output.stdout.lines().any(|found| found == hash));
-    let text = format!("{} offers {} no archive of {program} {goal}", mirror(cx)?, host.name);
+    let text = format!("{} has no {program} {goal} tarball for {}", mirror(cx)?, host.name);
     newest.ok_or_else(|| Failure::last(text).with_hint(hint))
 }
 
@@ -150,14 +150,15 @@ pub(super) fn mirror(cx: &Context) -> Result<String> {
 
     // The journal of the node shows the command of a download.
     if runtime::address::Address(&address).has_login() {
-        let hint = "write the login into the file .curlrc of root on each node, or use a folder there";
-        return Err(Failure::last("the address in `runtime_mirror` contains a login")
+        let hint = "put the credentials in root's .curlrc on each node, or use a directory on the nodes";
+        return Err(Failure::last("the `runtime_mirror` URL contains credentials")
             .with_hint(hint)
             .for_certain());
     }
     if !["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme)) {
-        let text = format!("`{}` is not the address of a mirror", failure::printable(from));
-        let hint = "write the part before /containerd/containerd/releases, such as https://mirror.example/github.com";
+        let text = format!("`{}` is not a valid mirror URL", failure::printable(from));
+        let hint =
+            "use the part before /containerd/containerd/releases, such as https://mirror.example/github.com";
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     Ok(address)

@@ -18,7 +18,7 @@ fetch() {
   curl -fsSL --retry 3 --output "$part/archive" "$1"
   found=$(sha256sum < "$part/archive")
   if [ "${found%% *}" != "${listed%% *}" ]; then
-    echo "$1 is not the file of its release: its hash is ${found%% *}, but the release lists ${listed%% *}" >&2
+    echo "checksum mismatch for $1: got ${found%% *}, expected ${listed%% *}" >&2
     exit 1
   fi
 

@@ -52,19 +52,19 @@ pub(crate) fn check(kubelet: &Kubelet, findings: &mut Findings) {
         return;
     }
     let effect = if follows {
-        "the kubelet takes that one, which is not safe with systemd"
+        "the kubelet follows the runtime, which is unsafe with systemd"
     } else {
-        "pods can then restart again and again"
+        "pods may restart repeatedly"
     };
     let hint = match (of_runtime, is_containerd) {
-        (SYSTEMD, _) => "set `cgroupDriver: systemd` for the kubelet, and reboot the drained node",
-        (_, true) => "set `SystemdCgroup = true` in the options of runc, and reboot the drained node",
-        (_, false) => "set `cgroup_manager = \"systemd\"` for CRI-O, and reboot the drained node",
+        (SYSTEMD, _) => "set `cgroupDriver: systemd` for the kubelet, then drain and reboot the node",
+        (_, true) => "set `SystemdCgroup = true` in the runc options, then drain and reboot the node",
+        (_, false) => "set `cgroup_manager = \"systemd\"` for CRI-O, then drain and reboot the node",
     };
     let name = &runtime.name;
     let of_kubelet = failure::printable(of_kubelet);
     let text =
-        format!("the kubelet has the cgroup driver {of_kubelet}, and {name} has {of_runtime}; {effect}");
+        format!("the kubelet uses the cgroup driver {of_kubelet}, but {name} uses {of_runtime}; {effect}");
     findings.warn(CGROUPS.on(&node.name, text).with_hint(hint));
 }
 

@@ -85,11 +85,11 @@ impl ChangedDefault {
     fn warning(&self, workloads: &str) -> Finding {
         match self {
             ChangedDefault::ShortNames { .. } => RUNTIME
-                .at("short-names", format!("CRI-O 1.34 does not pull an image with a short name, which these workloads have: {workloads}"))
-                .with_hint("write the registry into the name of each image, or set `short_name_mode = \"disabled\"` in [crio.image]"),
+                .at("short-names", format!("CRI-O 1.34 does not pull images by short name, which these workloads use: {workloads}"))
+                .with_hint("use fully qualified image names, or set `short_name_mode = \"disabled\"` in [crio.image]"),
             ChangedDefault::IoUring => RUNTIME
-                .at("io-uring", format!("containerd 2 blocks io_uring in the seccomp profile RuntimeDefault, which these workloads have: {workloads}"))
-                .with_hint("few programs need io_uring; give such a program a seccomp profile of its own"),
+                .at("io-uring", format!("containerd 2 blocks io_uring in the RuntimeDefault seccomp profile, which these workloads use: {workloads}"))
+                .with_hint("few workloads need io_uring; give those a custom seccomp profile"),
         }
     }
 }
@@ -129,7 +129,7 @@ pub(super) async fn warn(cx: &Context, defaults: &[ChangedDefault], findings: &m
     };
     if let Err(failure) = async { api::each("list the pods", &api::client(&cx.ports)?, add).await }.await {
         findings.note(format!(
-            "kup does not know which workloads the new defaults of the runtime affect: {}",
+            "cannot check which workloads the runtime's new defaults affect: {}",
             failure.message
         ));
         return;

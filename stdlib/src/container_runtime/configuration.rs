@@ -74,8 +74,8 @@ pub(crate) fn check_start(facts: &Facts, findings: &mut Findings) {
         Ok(_) => {}
         Err(error) => {
             let why = failure::printable(error.message());
-            let text = format!("containerd cannot start again, because {file} is not valid TOML: {why}");
-            let hint = "repair this file; `containerd config dump` tests it";
+            let text = format!("containerd would fail to restart, because {file} is not valid TOML: {why}");
+            let hint = "fix the file, and test it with `containerd config dump`";
             findings.refuse(BROKEN_CONFIGURATION.on(node, text).with_hint(hint));
         }
     }
@@ -87,7 +87,8 @@ pub(super) fn disables_cri(configuration: &Json) -> bool {
 }
 
 pub(super) fn without_cri(node: &str, file: &str) -> Finding {
-    let text = format!("{file} turns off the CRI plugin, so containerd runs no pods after its next start");
+    let text =
+        format!("{file} disables the CRI plugin, so containerd cannot run pods after its next restart");
     BROKEN_CONFIGURATION.on(node, text).with_hint("remove it from `disabled_plugins`")
 }
 
@@ -108,9 +109,7 @@ pub(super) async fn check_upgrade(
     findings.named = broken_settings(&node.name, usual_file(), &configuration, release);
 
     if facts.of(DEPRECATIONS).trim_end().ends_with(NO_LIST) {
-        findings.note(format!(
-            "`{DEPRECATIONS}` does not work, so kup does not know the deprecated features in use"
-        ));
+        findings.note(format!("`{DEPRECATIONS}` failed, so kup cannot check for deprecated features"));
     }
     let deprecations: Vec<Json> = serde_json::from_str(facts.of(DEPRECATIONS)).unwrap_or_default();
     for deprecation in &deprecations {
@@ -119,11 +118,13 @@ pub(super) async fn check_upgrade(
         let mut lacking = TABLE.removed.iter().filter(|removed| !is_older(release, &removed.from));
 
         if lacking.any(|removed| removed.ids.iter().any(|known| known == id)) {
-            let text = format!("containerd {release} lacks a feature in use: {message}");
-            let hint = format!("replace it; `{DEPRECATIONS}` names it until containerd restarts");
+            let text = format!("containerd {release} no longer supports a feature in use: {message}");
+            let hint = format!("migrate away from it; `{DEPRECATIONS}` lists it until containerd restarts");
             findings.put(is_strict, RUNTIME.on(&node.name, text).with_hint(hint));
         } else {
-            let hint = format!("replace what `{DEPRECATIONS}` names, before a later release removes it");
+            let hint = format!(
+                "migrate the features that `{DEPRECATIONS}` lists before a later release removes them"
+            );
             findings.warn(RUNTIME.on(&node.name, format!("containerd warns: {message}")).with_hint(hint));
         }
     }

@@ -52,7 +52,7 @@ impl Action for DownloadProgram {
                 if store.exists(&host).await? { None } else { Some(store.fetch_command(cx, &host).await?) }
             }
             Source::Package(_) if installed.goal.is_below(&installed.release) => {
-                let warning = format!("{} downloads an older package only with its installation", host.name);
+                let warning = format!("{} can download an older package only while installing it", host.name);
                 return Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])));
             }
             Source::Package(name) => {
@@ -109,7 +109,7 @@ impl Action for DownloadProgram {
                 let mirror = archive::mirror(cx)?;
                 let Ok(store) = Store::of_goal(cx, &host, &installed, folder).await else {
                     let text = format!(
-                        "the mirror does not name the newest {program} {goal}; name an exact release to see its files"
+                        "cannot find the latest {program} {goal} on the mirror; set an exact version to list its files"
                     );
                     return Ok(vec![Download::Unknown(text)]);
                 };
@@ -201,7 +201,7 @@ impl DownloadProgram {
             _ if installed.program != CONTAINERD => Note::from(title),
             Some(file) => new_program::ask(cx, host, file, &release).await?,
             None => Note::from(title).with_warnings([format!(
-                "{} does not keep the package, so the new containerd has not read its configuration",
+                "{} does not cache the package, so the configuration was not tested with the new containerd",
                 host.name
             )]),
         }))
@@ -214,7 +214,7 @@ async fn package_command(packages: &Packages<'_>, package: &Package) -> Result<O
         return Ok(None);
     }
     let host = packages.host;
-    host.expect_room(&["/var/cache"], SIZE, &format!("the files of {}", package.name)).await?;
+    host.expect_room(&["/var/cache"], SIZE, &format!("the {} files", package.name)).await?;
 
     let command = packages.install(std::slice::from_ref(package), InstallMode::DownloadOnly).await?;
     host.with_proxies(command).await.map(Some)

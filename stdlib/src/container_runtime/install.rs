@@ -154,7 +154,7 @@ impl InstallProgram {
         if InstallRuntimeArgs::of(cx)?.keeps_limits
             && limits::of_open_files(cx, host, installed.program).await?.is_some()
         {
-            text += ", with the old limit of open files in a drop-in";
+            text += ", keeping the old open-file limit in a drop-in";
         }
         Ok(text)
     }
@@ -211,6 +211,7 @@ async fn put_back(host: &Host, old: &Store<'_>) -> Result<()> {
     if release_of(host, &path).await? == old.release {
         return Ok(());
     }
-    let hint = format!("put {} {} into {} on {} by hand", old.program, old.release, old.folder, host.name);
+    let hint =
+        format!("manually install {} {} into {} on {}", old.program, old.release, old.folder, host.name);
     Err(Failure::last(format!("{} no longer has {}", host.name, old.file())).with_hint(hint))
 }

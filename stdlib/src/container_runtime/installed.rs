@@ -114,14 +114,14 @@ impl Installed {
 
     /// Returns the result of a step that finds no package. Kubernetes works with an older crictl, which is often released later.
     pub(super) fn without_package(&self, host: &Host, package: &str) -> Result<Progress> {
-        let text = format!("the repositories of {} have no release {} of {package}", host.name, self.goal);
+        let text = format!("the repositories on {} have no version {} of {package}", host.name, self.goal);
         if self.program == CRICTL {
             return Ok(Progress::Noted(
                 Note::from(format!("crictl stays at {}", self.release)).with_warnings([text]),
             ));
         }
         Err(Failure::last(text)
-            .with_hint("check whether it has been released, and whether your mirror has it"))
+            .with_hint("check that the version has been released and that your mirror has it"))
     }
 }
 
@@ -129,7 +129,7 @@ impl Installed {
 pub(super) fn runtime_of(host: &Host) -> Result<&'static Runtime> {
     let name = &host.name;
     if let Some(other) = host.node.as_deref().and_then(rancher::distribution) {
-        let text = format!("{name} belongs to {}, which contains its own containerd", other.name);
+        let text = format!("{name} runs {}, which bundles its own containerd", other.name);
         let hint = Advice::new(
             &format!("upgrade {}: ", other.name),
             Remedy::run(&format!("std/{}", other.name), &[]),
@@ -142,9 +142,9 @@ pub(super) fn runtime_of(host: &Host) -> Result<&'static Runtime> {
     let runtime = Runtime::named(runtimes::reported(reported).0);
     runtime.filter(|runtime| runtime.upgrade.is_some()).ok_or_else(|| {
         Failure::last(format!(
-            "{name} has the runtime `{reported}`, and kup upgrades only containerd and CRI-O"
+            "{name} uses the runtime `{reported}`, but kup can upgrade only containerd and CRI-O"
         ))
-        .with_hint("upgrade it with the tool that has installed it")
+        .with_hint("upgrade it with the tool that installed it")
         .for_certain()
     })
 }
@@ -155,7 +155,7 @@ fn package_names(cx: &Context, runtime: &Runtime) -> Result<Vec<String>> {
 
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || ".+-_".contains(c));
     if !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
-        let text = format!("`{}` is not the name of a package", failure::printable(name));
+        let text = format!("`{}` is not a valid package name", failure::printable(name));
         return Err(Failure::last(text).for_certain());
     }
     Ok(vec![name.to_string()])
@@ -168,12 +168,10 @@ pub(super) fn no_package(cx: &Context, runtime: &Runtime, nodes: &str) -> Failur
         Some(package) => (
             package.to_string(),
             format!(
-                "name the package that contains {name}: package=NAME; if there is none, upgrade {name} with the tool that has installed it"
+                "set package=NAME to the package that contains {name}; if there is none, upgrade {name} with the tool that installed it"
             ),
         ),
-        None => {
-            (runtime.packages.join(" or "), format!("upgrade {name} with the tool that has installed it"))
-        }
+        None => (runtime.packages.join(" or "), format!("upgrade {name} with the tool that installed it")),
     };
     Failure::last(format!("the package {packages} is not installed on {nodes}")).with_hint(hint).for_certain()
 }
@@ -268,7 +266,7 @@ pub(super) async fn release_of(host: &Host, path: &str) -> Result<String> {
     match said.split_whitespace().find(is_release) {
         Some(word) => Ok(failure::printable(word.trim_start_matches('v'))),
         None => {
-            Err(Failure::last(format!("`{path} --version` names no release"))
+            Err(Failure::last(format!("`{path} --version` printed no version"))
                 .with_output(failure::tail(&said)))
         }
     }

@@ -22,14 +22,13 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
         Answer::Refused(errors) => {
             let why = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
             let text = format!("{title} cannot read {file}: {}", why.trim_start_matches("containerd: "));
-            let finding = BROKEN_CONFIGURATION
-                .on(&host.name, text)
-                .with_hint("repair this file, or one that it imports");
+            let finding =
+                BROKEN_CONFIGURATION.on(&host.name, text).with_hint("fix this file or the files it imports");
             return expect_accepted(cx, vec![finding]).map(|()| Note::from(title));
         }
     };
     let Ok(configuration) = toml::from_str::<Json>(&said.stdout) else {
-        let warning = format!("kup cannot read what {title} prints for {file} on {}", host.name);
+        let warning = format!("cannot parse the {title} config dump of {file} on {}", host.name);
         return Ok(Note::from(title).with_warnings([warning]));
     };
     let new = Settings::of(&configuration);
@@ -55,7 +54,7 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
     let mut warnings = Vec::new();
     if !is_printed {
         warnings.push(format!(
-            "the containerd of {} does not print its settings, so kup has compared only those in {file}",
+            "containerd on {} does not print its settings, so kup compared only those in {file}",
             host.name
         ));
     }
@@ -77,10 +76,9 @@ async fn settings(host: &Host, program: &Downloaded, args: &[String]) -> Result<
 }
 
 fn ignored(node: &str, title: &str, file: &str, path: &str) -> Finding {
-    let text =
-        format!("{title} ignores your setting {}, which {node} has in {file}", failure::printable(path));
+    let text = format!("{title} ignores the setting {} in {file} on {node}", failure::printable(path));
     let hint = if path.contains(".registry.") {
-        "move the settings of this registry to its hosts.toml in the folder of `config_path`, and restart containerd"
+        "move this registry's settings to its hosts.toml under `config_path`, and restart containerd"
     } else {
         "replace the setting, or remove it if you do not need it"
     };
@@ -97,7 +95,7 @@ async fn pull_sandbox(host: &Host, title: &str, image: &str) -> Result<Option<St
     let listed = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await;
     let Some(listed) = if_available(listed)?.filter(Output::ok) else {
         return Ok(Some(format!(
-            "crictl does not work on {}, so kup has not pulled {image}, which {title} needs",
+            "crictl does not work on {}, so kup did not pull {image}, which {title} needs",
             host.name
         )));
     };
@@ -106,8 +104,8 @@ async fn pull_sandbox(host: &Host, title: &str, image: &str) -> Result<Option<St
     }
 
     host.change(&["crictl", "pull", image]).await.map_err(|failure| {
-        let message = format!("{title} starts no pod without the image {image}, and {} cannot pull it", host.name);
-        let hint = "add this image to your mirror, or name an image that the nodes have in `sandbox_image` of containerd";
+        let message = format!("{title} needs the image {image} to start pods, but {} cannot pull it", host.name);
+        let hint = "add the image to your mirror, or set containerd's `sandbox_image` to an image that the nodes have";
         Failure { message, ..failure.clone() }.because(failure.message).with_hint(hint)
     })?;
     Ok(None)

@@ -28,7 +28,7 @@ pub(super) async fn check_containerd(cx: &Context) -> Result<Note> {
         let name = &runtime_of(&Host::named(cx, node))?.name;
         if name != CONTAINERD {
             let hint = "upgrade it together with Kubernetes: `kup upgrade --set container_runtime=auto`";
-            return Err(Failure::last(format!("{} has {name}, and not containerd", node.name))
+            return Err(Failure::last(format!("{} runs {name}, not containerd", node.name))
                 .with_hint(hint)
                 .for_certain());
         }
@@ -82,7 +82,7 @@ async fn check(cx: &Context, nodes: Vec<&Node>, is_strict: bool) -> Result<Note>
     let steps: Vec<String> =
         steps.iter().map(|(step, nodes)| format!("{step} on {}", count(*nodes, "node"))).collect();
     findings.conclude(
-        if steps.is_empty() { "each node keeps its runtime".to_string() } else { steps.join(", ") },
+        if steps.is_empty() { "no node needs a runtime upgrade".to_string() } else { steps.join(", ") },
         "",
     )
 }
@@ -128,9 +128,11 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
     }
 
     if let Some(installer) = &node.installer {
-        let text =
-            format!("the next run of {installer} installs the {} of its own settings again", runtime.name);
-        let hint = "after the upgrade, name the new release there, such as in `containerd_version`";
+        let text = format!(
+            "the next {installer} run will reinstall the {} version from its own settings",
+            runtime.name
+        );
+        let hint = "after the upgrade, update the version there, for example in `containerd_version`";
         findings.warn(RUNTIME.on(&node.name, text).with_hint(hint));
     }
 
@@ -156,15 +158,14 @@ async fn check_limits(
     if InstallRuntimeArgs::of(cx)?.keeps_limits {
         let path = limits::drop_in(installed.program, &installed.release);
         findings.note(format!(
-            "containers keep their limit of open files: if the new package lacks `{limit}`, kup writes it to {path}. \
-             `--set turn_off=old_limits` takes the new default"
+            "containers keep their open-file limit: if the new package does not set `{limit}`, kup \
+             writes it to {path}. Use `--set turn_off=old_limits` for the new default"
         ));
     } else {
         let text = format!(
-            "containers can open only 1,024 files if the new package lacks `{limit}`, as those of containerd 2 do"
+            "containers can open only 1,024 files if the new package does not set `{limit}`, and containerd 2 packages do not"
         );
-        let hint =
-            "check that your applications raise their own limit, or remove `old_limits` from `turn_off`";
+        let hint = "check that your workloads raise their own limit, or remove `old_limits` from `turn_off`";
         findings.warn(RUNTIME.on(&host.name, text).with_hint(hint));
     }
     Ok(())
@@ -182,15 +183,13 @@ fn check_fit(
     let hint = Advice::new("add ", Remedy::set("container_runtime", AUTO), "");
     let named = args::text(cx, "release")?;
     if follows_kubernetes(runtime) && !line(named).is_empty() && line(named) != line_of(to) {
-        let text = format!(
-            "{} has {}, whose minor version must be that of {to}, and not {named}",
-            node.name, runtime.name
-        );
+        let text =
+            format!("{} runs {}, whose minor version must match {to}, not {named}", node.name, runtime.name);
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
 
     if let Some((weight, text)) = releases::misfit(node, &installed.goal.0, to) {
-        let hint = if named == AUTO { "add a repository with a newer release".into() } else { hint };
+        let hint = if named == AUTO { "add a repository with a newer version".into() } else { hint };
         releases::report(weight, RUNTIME.on(&node.name, text).with_hint(hint), findings);
     }
     Ok(())
@@ -225,20 +224,20 @@ async fn check_package(
 
     let goal = &installed.goal;
     let (wanted, hint) = if is_auto {
-        (format!("{goal} or newer"), "add a repository with such a release, or leave out `container_runtime`")
+        (format!("{goal} or newer"), "add a repository with such a version, or remove `container_runtime`")
     } else {
-        (goal.to_string(), "name a release that it has, or add a repository with this one")
+        (goal.to_string(), "choose one of these versions, or add a repository that has yours")
     };
     let text = format!(
-        "the package index has no release {wanted} of {}; it has {}",
+        "the package index has no version {wanted} of {}; it has {}",
         names[0],
         nearest(&offered, &goal.0)
     );
     findings.refuse(match to {
-        Some(_) => NO_PACKAGES.on(&host.name, text).with_hint("check whether your mirror has it"),
+        Some(_) => NO_PACKAGES.on(&host.name, text).with_hint("check that your mirror has it"),
         // The download reads the index again, so a user can accept this.
         None => nameless(format!("{}: {text}", host.name))
-            .with_hint(format!("{hint}; if the release is new, run `apt-get update` on nodes with apt")),
+            .with_hint(format!("{hint}; if the version is new, run `apt-get update` on nodes that use apt")),
     });
     Ok(None)
 }

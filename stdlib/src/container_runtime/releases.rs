@@ -28,10 +28,11 @@ impl Goal {
             }
             _ if is_release => Ok(Goal(named.to_string())),
             _ => {
-                let text = format!("`{}` is not a release of {}", failure::printable(setting), runtime.name);
+                let text =
+                    format!("`{}` is not a valid {} version", failure::printable(setting), runtime.name);
                 let hint = match to {
-                    Some(_) => "write `auto`, a minor version such as 2.3, or a release such as 2.3.4",
-                    None => "write a minor version such as 2.3, or a release such as 2.3.4",
+                    Some(_) => "use `auto`, a minor version such as 2.3, or an exact version such as 2.3.4",
+                    None => "use a minor version such as 2.3, or an exact version such as 2.3.4",
                 };
                 Err(Failure::last(text).with_hint(hint).for_certain())
             }
@@ -158,7 +159,7 @@ pub(super) fn misfit(node: &Node, release: &str, to: Minor) -> Option<(Weight, S
     let (name, _) = runtimes::reported(&node.runtime);
     let is_other_minor = line(release).len() == 2 && line(release) != line_of(to);
     if Runtime::of(node).is_some_and(follows_kubernetes) && is_other_minor {
-        let text = format!("{name} {release}: {to} needs the {name} of the same minor version");
+        let text = format!("{name} {release}: {to} needs the matching {name} minor version");
         return Some((Weight::Warning, text));
     }
 
@@ -188,9 +189,13 @@ pub(super) fn step_hint(runtime: &Runtime, now: &str, goal: &Goal, offered: &[St
     };
     let best = offered.iter().filter(helps).max_by_key(|release| numbers(release))?;
     Some(if line(best) > line(&goal.0) {
-        format!("name {best} instead, because its makers support that step").into()
+        format!("use {best} instead, which is a supported upgrade path").into()
     } else {
-        Advice::new(&format!("go to {best} first: "), Remedy::run("std/containerd", &[("release", best)]), "")
+        Advice::new(
+            &format!("upgrade to {best} first: "),
+            Remedy::run("std/containerd", &[("release", best)]),
+            "",
+        )
     })
 }
 

@@ -21,7 +21,7 @@ impl Action for RestartRuntime {
         let host = Host::of(cx)?;
         let unit = Unit::of(&host).await?;
         if retried(&cx.ports, || unit.problem(cx)).await.or_log() == Some(None) {
-            return Ok(done(format!("{} runs", unit.title())));
+            return Ok(done(format!("{} is running", unit.title())));
         }
         Ok(needs("", unit.title()))
     }
@@ -114,7 +114,7 @@ impl<'a> Unit<'a> {
             return Err(self.failure(error));
         }
         if systemd::property(&shown, "ActiveState") != "active" {
-            let text = format!("the service {} of {} is {}", self.name, host.name, systemd::state(&shown));
+            let text = format!("the {} service on {} is {}", self.name, host.name, systemd::state(&shown));
             return Ok(Some(Reason::from(text).because(unit_log::last_error(host, self.name).await)));
         }
 
@@ -132,7 +132,7 @@ impl<'a> Unit<'a> {
 
     fn failure(&self, error: Reason) -> Failure {
         let host = &self.host.name;
-        Failure::last(format!("{} does not work on {host}", self.title()))
+        Failure::last(format!("{} is not working on {host}", self.title()))
             .because(error)
             .with_hint(format!("see `journalctl -u {}` on {host}", self.name))
             .blaming(Culprit::node(host).lasting())

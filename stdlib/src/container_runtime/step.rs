@@ -17,11 +17,11 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
 
     let (text, hint) = if goal.is_below(now) {
         (
-            format!("{name} {now} is newer than {goal}, and its makers support no way back"),
-            Some("name a newer release".into()),
+            format!("{name} {now} is newer than {goal}, and downgrades are not supported"),
+            Some("choose a newer version".into()),
         )
     } else if !is_supported(runtime, now, &goal.0) {
-        let text = format!("the makers of {name} do not support the step from {now} to {goal}");
+        let text = format!("{name} does not support upgrading from {now} to {goal}");
         (text, step_hint(runtime, now, goal, &installed.offered(host).await?))
     } else {
         return Ok(None);
@@ -34,7 +34,7 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
     }
 
     let minor = |release: &str| line(release).iter().map(u32::to_string).collect::<Vec<_>>().join(".");
-    let no_other = "the repositories have no release with a supported step; if you take this one, kup tests each node, and can undo it";
+    let no_other = "the repositories have no version with a supported upgrade path; if you accept this one, kup tests each node and can roll back";
     let finding = RUNTIME.at(&format!("{}-to-{}", minor(now), minor(&goal.0)), text);
     Ok(Some(finding.with_hint(hint.unwrap_or_else(|| no_other.into()))))
 }
@@ -76,9 +76,13 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
     let Ok(runtime) = runtime_of(&host) else { return Advice::default() };
     let (name, now) = runtimes::reported(&node.runtime);
     let setting = |question: String| {
-        Advice::new("add ", Remedy::offer(SETTING, AUTO, question), ", which upgrades it in the same drain")
+        Advice::new(
+            "add ",
+            Remedy::offer(SETTING, AUTO, question),
+            ", which upgrades it during the same drain",
+        )
     };
-    let offer = |goal: &Goal| setting(format!("Upgrade {name} to {goal} in the same drain?"));
+    let offer = |goal: &Goal| setting(format!("Upgrade {name} to {goal} during the same drain?"));
 
     if follows_kubernetes(runtime) {
         let goal = Goal::at_least(now, to);
@@ -94,11 +98,11 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
     match read.await {
         None => setting,
         Some((offered, goal)) if !offered.iter().any(|release| goal.is_met_by(release)) => {
-            format!("the repositories have no {name} {goal} or newer; add one that has it, and then {setting}").into()
+            format!("the repositories have no {name} {goal} or newer; add a repository that does, then {setting}").into()
         }
         Some((_, goal)) if is_supported(runtime, now, &goal.0) => offer(&goal),
         Some((offered, goal)) => step_hint(runtime, now, &goal, &offered).unwrap_or_else(|| {
-            format!("{setting}. The repositories have {goal}, and kup then asks you, because its makers do not support this step").into()
+            format!("{setting}. The repositories have {goal}, which is not a supported upgrade path, so kup will ask you to confirm").into()
         }),
     }
 }

@@ -14,5 +14,5 @@ while [ "$tries" -lt 30 ]; do
   tries=$((tries + 1))
   sleep 0.3
 done
-echo "$1 has changed too much during each of $tries copies" >&2
+echo "$1 kept changing during all $tries copy attempts" >&2
 exit 1

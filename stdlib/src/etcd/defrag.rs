@@ -17,7 +17,7 @@ pub(crate) struct EtcdDefrag;
 impl Action for EtcdDefrag {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let Some(&Value::Share(waste)) = cx.args.get("waste") else {
-            return Err(Failure::last("the argument `waste` is not a share"));
+            return Err(Failure::last("the argument `waste` is not a percentage"));
         };
         let status = Etcd::of(cx).await?.status().await?;
         let size = Value::Size(status.db_size);
@@ -32,13 +32,13 @@ impl Action for EtcdDefrag {
         let etcd = Etcd::of(cx).await?;
         let cluster = etcd.healthy().await?;
         if cluster.lag > MOST_LAG {
-            return Err(Failure::transient(format!("a member of etcd is still {} entries behind", cluster.lag)).with_hint(
-                "wait until it has caught up: before 3.5.23 and 3.6.5, a member that receives a snapshot while it is being defragmented may lose data",
+            return Err(Failure::transient(format!("an etcd member is still {} entries behind", cluster.lag)).with_hint(
+                "wait until it catches up: before 3.5.23 and 3.6.5, a member may lose data if it receives a snapshot during defragmentation",
             ));
         }
         if cluster.members.len() > 1 && etcd.status().await?.leads() {
-            let hint = "move the leadership first, with `etcd move leader`: all of etcd stops while its leader does not answer";
-            return Err(Failure::last(format!("the member of {} leads", etcd.host.name)).with_hint(hint));
+            let hint = "run `etcd move leader` first: the whole etcd cluster stalls while its leader is being defragmented";
+            return Err(Failure::last(format!("{} is the etcd leader", etcd.host.name)).with_hint(hint));
         }
         etcd.change("etcdctl", &[TIMEOUT, "defrag"]).await?;
         let status = etcd.status().await?;

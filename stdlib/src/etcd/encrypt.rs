@@ -30,8 +30,8 @@ impl Recipients {
             key.trim().parse::<Recipient>().map_err(|why| {
                 let (text, hint) = match key.trim().to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
                     // The secret key is already part of the plan, so the user must replace it.
-                    true => ("`encrypt_to` holds a secret key".to_string(), "create a new one, because this one is no longer secret; `age-keygen -y` prints the public key of a secret one"),
-                    false => (format!("`{key}` is not a public key of age: {why}"), "`age-keygen` makes a pair of keys and prints the public one, age1..."),
+                    true => ("`encrypt_to` contains a private key".to_string(), "this key is now exposed, so generate a new one; `age-keygen -y` prints the public key for a private key"),
+                    false => (format!("`{key}` is not an age public key: {why}"), "`age-keygen` generates a key pair and prints the public key, age1..."),
                 };
                 Failure::last(text).with_hint(hint).for_certain()
             })
@@ -92,7 +92,7 @@ pub(crate) fn is_encrypted(content: &[u8]) -> bool {
 pub(crate) fn decrypt(content: &[u8], keys: &str) -> Result<Vec<u8>, String> {
     let lines = keys.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     // The error must not contain any part of the key.
-    let keys = lines.map(|line| line.parse::<Identity>().map_err(|_| "this is not a secret key of age"));
+    let keys = lines.map(|line| line.parse::<Identity>().map_err(|_| "not an age private key"));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
     let decryptor = age::Decryptor::new(content).map_err(|error| error.to_string())?;
     let mut plain = Vec::new();

@@ -17,12 +17,12 @@ impl Action for EtcdMoveLeader {
             return Err(Failure::transient("etcd has no leader"));
         }
         if !status.leads() {
-            return Ok(done(format!("the member of {} does not lead", etcd.host.name)));
+            return Ok(done(format!("{} is not the etcd leader", etcd.host.name)));
         }
         if etcd.statuses().await?.len() < 2 {
-            return Ok(done(format!("the member of {} is the only one", etcd.host.name)));
+            return Ok(done(format!("{} is the only etcd member", etcd.host.name)));
         }
-        Ok(needs(format!("{} leads", etcd.host.name), ""))
+        Ok(needs(format!("{} is the leader", etcd.host.name), ""))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -46,7 +46,7 @@ impl Action for EtcdMoveLeader {
         let status = Etcd::of(cx).await?.status().await?;
         let name = handle.as_text().unwrap_or_default();
         Ok(match status.leader != 0 && !status.leads() {
-            true => Progress::Done(Value::Text(format!("{name} leads"))),
+            true => Progress::Done(Value::Text(format!("{name} is the leader"))),
             false => waiting_for(name),
         })
     }
@@ -79,7 +79,11 @@ async fn healthy_id(host: &Host) -> Option<u64> {
 }
 
 fn waiting_for(name: &str) -> Progress {
-    pending(&Value::Text(name.to_string()), format!("waiting for {name} to lead"), POLL_INTERVAL)
+    pending(
+        &Value::Text(name.to_string()),
+        format!("waiting for {name} to become the etcd leader"),
+        POLL_INTERVAL,
+    )
 }
 
 /// Returns the member ID of the host in the argument `to`.
@@ -93,7 +97,7 @@ async fn wanted(cx: &Context, name: &str) -> Result<u64> {
 fn furthest(all: Vec<Status>, own: &Status) -> Result<u64> {
     let others = all.into_iter().filter(|status| status.id() != own.id());
     let next = others.max_by_key(|status| (status.raft_applied_index, std::cmp::Reverse(status.id())));
-    next.map(|status| status.id()).ok_or_else(|| Failure::last("etcd has no other member that could lead"))
+    next.map(|status| status.id()).ok_or_else(|| Failure::last("no other etcd member can become the leader"))
 }
 
 #[cfg(test)]

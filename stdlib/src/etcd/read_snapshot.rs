@@ -19,8 +19,7 @@ const HASH: usize = 32;
 const BLOCK: usize = 512;
 
 /// The commands that find another snapshot.
-const OTHERS: &str =
-    "`kup runs` lists your runs, and `kup show RUN` prints the path of the snapshot that a run has saved";
+const OTHERS: &str = "`kup runs` lists your runs, and `kup show RUN` prints the path of a run's snapshot";
 
 pub(crate) struct ReadEtcdSnapshot;
 
@@ -32,7 +31,7 @@ impl Action for ReadEtcdSnapshot {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         read(cx).await?;
-        Ok(Progress::Done(Value::Text("it can be restored".into())))
+        Ok(Progress::Done(Value::Text("the snapshot can be restored".into())))
     }
 }
 
@@ -42,8 +41,8 @@ pub(super) async fn read(cx: &Context) -> Result<Vec<u8>> {
     if encrypt::is_encrypted(&content) {
         let keys = args::secret(cx, "key").await?.ok_or_else(|| no_key(&path))?;
         content = encrypt::decrypt(&content, &keys).map_err(|why| {
-            Failure::last(format!("`key` does not decrypt {path} on this machine: {why}")).with_hint(format!(
-                "use the secret key of one of the public keys that it was encrypted with, or another snapshot: {OTHERS}"
+            Failure::last(format!("`key` cannot decrypt {path} on this machine: {why}")).with_hint(format!(
+                "use a private key that matches one of its public keys, or another snapshot: {OTHERS}"
             ))
         })?;
         expect_hash(&path, &content)?;
@@ -65,11 +64,12 @@ async fn stored(cx: &Context) -> Result<(String, Vec<u8>)> {
     let here = Host::here(cx);
     let content = here.shell.read(&path).await;
     let content = content.map_err(|error| failure::shell(&error).with_hint(OTHERS).for_certain())?;
-    let content = content.ok_or_else(|| unusable(format!("there is no snapshot {path} on this machine")))?;
+    let content =
+        content.ok_or_else(|| unusable(format!("snapshot {path} does not exist on this machine")))?;
     let has_changed = |line: String| hash::in_line(&line) != hash::of(&content);
     if here.read(&format!("{path}.sha256")).await?.is_some_and(has_changed) {
         return Err(unusable(format!(
-            "{path} on this machine has changed since it was saved: its hash differs from that in {path}.sha256"
+            "{path} on this machine has changed since it was saved: its checksum does not match {path}.sha256"
         )));
     }
     if !encrypt::is_encrypted(&content)
@@ -85,9 +85,9 @@ async fn stored(cx: &Context) -> Result<(String, Vec<u8>)> {
 /// with `--skip-hash-check`. The command checks the copy before it adds the hash, because it can be damaged.
 fn add_hash(path: &str) -> String {
     format!(
-        "{OTHERS}. If this is a copy of the file member/snap/db of an etcd member, make a snapshot from it, and use \
-         {path}.snapshot: `etcdutl snapshot status {path} && (cat {path}; openssl dgst -sha256 -binary {path}) \
-         > {path}.snapshot`"
+        "{OTHERS}. If this is a copy of an etcd member's member/snap/db file, convert it and use \
+         {path}.snapshot: `etcdutl snapshot status {path} && (cat {path}; openssl dgst -sha256 -binary \
+         {path}) > {path}.snapshot`"
     )
 }
 
@@ -98,7 +98,7 @@ fn expect_hash(path: &str, content: &[u8]) -> Result<()> {
     let cause = match content {
         [] => "it is empty",
         _ if has_hash && Sha256::digest(database)[..] == *hash => return Ok(()),
-        _ => "it does not end with the hash of its data, so it is truncated, damaged or not a snapshot",
+        _ => "its integrity hash is missing or wrong, so it is truncated, corrupt or not a snapshot",
     };
     Err(unusable(format!("{path} on this machine cannot be restored: {cause}")))
 }
@@ -112,8 +112,8 @@ fn unusable(message: String) -> Failure {
 fn no_key(path: &str) -> Failure {
     let plain = path.strip_suffix(ENDING).map_or_else(|| format!("{path}.db"), str::to_string);
     let hint = format!(
-        "pass its secret key, with std/etcd-restore as `--set 'key=file(key.txt)'`. Or decrypt it yourself: \
-         age --decrypt -i key.txt -o {plain} {path}"
+        "pass the private key (for std/etcd-restore: `--set 'key=file(key.txt)'`), or decrypt it \
+         yourself: age --decrypt -i key.txt -o {plain} {path}"
     );
     Failure::last(format!("{path} on this machine is encrypted")).with_hint(hint).for_certain()
 }

@@ -68,11 +68,11 @@ pub(crate) const SETTING: &str = "etcd_patch";
 
 /// The hint for a finding of this table that no patch settles, if kubeadm upgrades etcd.
 pub(crate) const HINT: &str =
-    "upgrade Kubernetes by one minor version at a time, so that kubeadm upgrades etcd too";
+    "upgrade Kubernetes one minor version at a time, so that kubeadm upgrades etcd too";
 
 /// The hint for an etcd that kubeadm did not set up.
 pub(crate) const OTHER_TOOL: &str =
-    "install a newer patch of etcd first, with the tool that has installed etcd";
+    "first install a newer etcd patch release with the tool that installed etcd";
 
 /// The hint for a tag that is too old.
 pub(crate) const UNPIN: &str = "remove `etcd.local.imageTag` from the ClusterConfiguration: `kubectl -n kube-system edit configmap kubeadm-config`; kubeadm \
@@ -124,7 +124,10 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
     let mut now = upgrade.patched(oldest);
     let mut flaws = bugs(&now);
     if numbers(&TABLE.newest).iter().lt(numbers(oldest).iter().take(2)) {
-        findings.note(format!("kup's table of etcd ends with {} ({})", TABLE.newest, TABLE.known_until));
+        findings.note(format!(
+            "kup's etcd data table only covers versions up to {} ({})",
+            TABLE.newest, TABLE.known_until
+        ));
     }
 
     if let Some(to) = upgrade.to {
@@ -167,7 +170,7 @@ fn bugs(release: &str) -> Vec<Flaw> {
         while let Some(next) = TABLE.bad.iter().find(|next| has(next, patch)) {
             patch = next.fixed.as_str();
         }
-        let text = format!("etcd {release}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
+        let text = format!("etcd {release}: {} (fixed in {}); see {}", bad.what, bad.fixed, bad.source);
         flaws.push(Flaw { weight: bad.weight, text, patch: Some(patch) });
     }
     flaws
@@ -219,7 +222,10 @@ fn judge_pin(findings: &mut Findings, to: Minor, pinned: Option<&str>) {
     let known = release::RELEASES.of(to);
     let Some(pin) = pinned else {
         if known.is_none() {
-            findings.note(format!("kup does not know the etcd of {to} ({})", release::RELEASES.known_until));
+            findings.note(format!(
+                "kup does not know which etcd version {to} ships ({})",
+                release::RELEASES.known_until
+            ));
         }
         return;
     };
@@ -227,15 +233,12 @@ fn judge_pin(findings: &mut Findings, to: Minor, pinned: Option<&str>) {
     let too_old = |row: &&OldestStarted| row.by <= to && numbers(pin) < numbers(&row.at_least);
     if let Some(row) = TABLE.started.iter().rfind(too_old) {
         let text = format!(
-            "the ClusterConfiguration keeps etcd at {pin}, and kubeadm needs {} since {}: {}; see {}",
+            "the ClusterConfiguration pins etcd to {pin}, but kubeadm requires {} since {}: {}; see {}",
             row.at_least, row.by, row.what, row.source
         );
         findings.refuse(nameless(text).with_hint(UNPIN));
     } else if let Some(release) = known.filter(|release| numbers(pin) < numbers(release.etcd_minor())) {
-        let text = format!(
-            "the ClusterConfiguration keeps etcd at {pin}, although {to} comes with {}",
-            release.etcd
-        );
+        let text = format!("the ClusterConfiguration pins etcd to {pin}, but {to} ships {}", release.etcd);
         findings.warn(nameless(text).with_hint(UNPIN));
     }
 }
@@ -254,8 +257,8 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
         });
         let Some((server, first)) = behind.max().filter(|_| has_it(to)) else { continue };
         let text = format!(
-            "the servers run {server}, and should be at {first} before {to}, which has etcd {etcd}: \
-             without etcd {at_least} first, {what}; see {source}"
+            "the servers run {server}, and should be upgraded to {first} before {to}, which ships etcd \
+             {etcd}: without etcd {at_least} first, {what}; see {source}"
         );
         let hint =
             Advice::new("run the playbook with ", Remedy::set("target", first), &format!(" first. {hint}"));

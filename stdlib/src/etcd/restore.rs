@@ -109,8 +109,8 @@ pub(crate) async fn must_not_be_half_done(cx: &Context) -> Result<()> {
     if runs.len() == 1 && !is_half_done {
         return Ok(());
     }
-    let hint = "finish the restore with std/etcd-restore, or undo it with `kup rollback` of its run";
-    Err(Failure::last("etcd stays stopped, because a restore has not reached all members").with_hint(hint))
+    let hint = "finish the restore with std/etcd-restore, or roll back its run with `kup rollback`";
+    Err(Failure::last("etcd stays stopped, because not all members have been restored").with_hint(hint))
 }
 
 /// Puts the restored data into place when the tool has ended.
@@ -125,7 +125,7 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
     exchange(cx, host, &data).await?;
     host.write_private(MARK, &format!("{}\n", cx.run_id)).await?;
     host.change(&["rm", "-rf", &restored(&data), &copy(&data)]).await?;
-    Ok(Progress::Done(Value::Text(format!("the old data are in {}", aside(cx, &data)))))
+    Ok(Progress::Done(Value::Text(format!("the old data is in {}", aside(cx, &data)))))
 }
 
 /// Returns the folder with the data of a member.
@@ -176,8 +176,7 @@ async fn bring(cx: &Context, host: &Host, file: &str) -> Result<()> {
     }
     host.shell.write(file, &content, 0o600).await.map_err(|error| failure::shell(&error))?;
     let copied = host.ask(Command::read(["sha256sum", file]).as_root()).await?;
-    let differs =
-        || Failure::transient(format!("{file} on {} differs from the file that was sent", host.name));
+    let differs = || Failure::transient(format!("{file} on {} does not match the uploaded file", host.name));
     copied.starts_with(&hash).then_some(()).ok_or_else(differs)
 }
 
@@ -202,8 +201,11 @@ impl Peer {
             }
         };
         peer.ok_or_else(|| {
-            Failure::last(format!("neither a manifest nor a unit of etcd on {} names its member", host.name))
-                .with_hint("see /etc/kubernetes/manifests/etcd.yaml and `systemctl cat etcd` there")
+            Failure::last(format!(
+                "cannot find the etcd member name in a manifest or systemd unit on {}",
+                host.name
+            ))
+            .with_hint("check /etc/kubernetes/manifests/etcd.yaml and `systemctl cat etcd` on that node")
         })
     }
 
@@ -277,10 +279,9 @@ impl Peer {
                 return Ok((vec![tool.to_string()], version.to_string()));
             }
         }
-        let image = self.image.as_ref().map(|image| format!(", because `ctr` finds none in {image}"));
-        let text = format!("{} has no tool that restores a snapshot{}", host.name, image.unwrap_or_default());
-        let hint =
-            "install etcdutl of the member's minor version there: https://etcd.io/docs/latest/install/";
+        let image = self.image.as_ref().map(|image| format!(", and `ctr` found none in {image}"));
+        let text = format!("{} has no tool to restore a snapshot{}", host.name, image.unwrap_or_default());
+        let hint = "install etcdutl on that node, in the member's minor version: https://etcd.io/docs/latest/install/";
         Err(Failure::last(text).with_output(failure::tail(&said)).with_hint(hint).for_certain())
     }
 }

@@ -19,7 +19,7 @@ use crate::scripts;
 use crate::verb::*;
 
 /// The hint for a snapshot that lacks data.
-const BAD_SNAPSHOT: &str = "do not continue without a good snapshot; look at the etcd member of this node";
+const BAD_SNAPSHOT: &str = "do not continue without a valid snapshot; check this node's etcd member";
 
 /// Implements `etcd snapshot` and `etcd backup`.
 pub(crate) enum SaveEtcd {
@@ -123,7 +123,8 @@ async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u6
     if status.total_key == 0 || status.revision < revision {
         let keys = status.total_key;
         let saved = status.revision;
-        let text = format!("the snapshot has {keys} keys at revision {saved}; etcd was at {revision} before");
+        let text =
+            format!("the snapshot has {keys} keys at revision {saved}, but etcd was at revision {revision}");
         return Err(Failure::last(text).with_hint(BAD_SNAPSHOT));
     }
     Ok(status)
@@ -137,7 +138,7 @@ async fn compare_hash(host: &Host, file: &str) -> Result<()> {
     if !stored.is_empty() && hash::in_line(computed) == stored {
         return Ok(());
     }
-    Err(Failure::last("the snapshot does not end with the hash of its data").with_hint(BAD_SNAPSHOT))
+    Err(Failure::last("the snapshot's integrity hash is missing or wrong").with_hint(BAD_SNAPSHOT))
 }
 
 /// The size of the write-ahead log of a member: one file of 64 MB that is allocated at the start, and
@@ -162,11 +163,11 @@ async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status
     if free < 2 * needs {
         let free = format!("{} on {} has {} free", paths.folder, host.name, Value::Size(free));
         let text = format!(
-            "{free}, and to restore the snapshot there takes {}; twice that must be free",
+            "{free}, but the test restore takes {} and needs twice that much free space",
             Value::Size(needs)
         );
         return Err(Failure::last(text).with_hint(Advice::new(
-            "free some space there, or skip the test: ",
+            "free up disk space, or skip the test: ",
             Remedy::set("tested", false),
             "",
         )));
@@ -234,7 +235,8 @@ pub async fn fetch(
     let sha256 = hash(&here, &path).await?;
     let read = seal.map_or_else(|| sha256.clone(), |seal| seal.hash().unwrap_or_default());
     if read != origin {
-        let text = format!("{path} is not what {} sent: its hash is {read}, not {origin}", host.name);
+        let text =
+            format!("{path} does not match the file on {}: its checksum is {read}, not {origin}", host.name);
         return Err(Failure::transient(text));
     }
     Ok(CopiedSnapshot { path, sha256, size })
@@ -278,7 +280,7 @@ async fn hash(host: &Host, path: &str) -> Result<String> {
     if hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit()) {
         return Ok(hash.to_string());
     }
-    Err(Failure::last(format!("`sha256sum {path}` printed no hash")).with_output(failure::tail(&said)))
+    Err(Failure::last(format!("`sha256sum {path}` printed no checksum")).with_output(failure::tail(&said)))
 }
 
 /// Returns a command for the local machine that runs as the user of kup, and not as root.

@@ -26,7 +26,7 @@ async fn save_through(
     into: &Path,
 ) -> Result<CopiedSnapshot> {
     let output = host.run(Command::change(scripts::COPY_SQLITE.argv(&[database, copy]))).await?;
-    failure::expect("the copy of SQLite", output)?;
+    failure::expect("the SQLite backup", output)?;
 
     // The database comes last, because its hash marks the backup as complete.
     let local_log = log(&into.display().to_string());

@@ -44,8 +44,8 @@ impl Action for StaticPods {
         let is_lost =
             |pod: &&String| !(has(&from, pod) || has(&to, pod) || pod.as_str() == ETCD && unit.is_some());
         if let Some(lost) = pods.iter().find(is_lost) {
-            return Err(Failure::last(format!("{} has no manifest of {lost}", host.name))
-                .with_hint(format!("look into {MANIFESTS} and {STOPPED} there")));
+            return Err(Failure::last(format!("{} has no {lost} manifest", host.name))
+                .with_hint(format!("check {MANIFESTS} and {STOPPED} on that node")));
         }
         let waiting: Vec<String> = pods.iter().filter(waits).cloned().collect();
         if waiting.is_empty() && self.late(&host, &pods).await?.is_none() {
@@ -57,7 +57,7 @@ impl Action for StaticPods {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         self.shift(&host, &args::words(cx, "pods")?).await?;
-        Ok(pending(&Value::None, format!("waiting for the kubelet of {}", host.name), POLL_INTERVAL))
+        Ok(pending(&Value::None, format!("waiting for the kubelet on {}", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -66,7 +66,7 @@ impl Action for StaticPods {
         let Some(pod) = self.late(&host, &pods).await? else {
             return Ok(Progress::Done(Value::Text(self.done(&pods))));
         };
-        let reason = format!("waiting for {pod} of {} to {}", host.name, self.choose("end", "start"));
+        let reason = format!("waiting for {pod} on {} to {}", host.name, self.choose("stop", "start"));
         Ok(pending(&Value::None, reason, POLL_INTERVAL))
     }
 
@@ -79,7 +79,7 @@ impl Action for StaticPods {
         let since = cx.ports.clock.now();
         while let Some(pod) = back.late(&host, &pods).await? {
             if cx.ports.clock.now().saturating_sub(since) > UNDO_TIMEOUT {
-                let word = back.choose("still runs", "does not start");
+                let word = back.choose("is still running", "did not start");
                 return Err(Failure::transient(format!("{pod} {word} on {}", host.name))
                     .with_hint(format!("see `journalctl -u kubelet` on {}", host.name)));
             }
@@ -149,10 +149,10 @@ pub(crate) fn is_own(file: &str) -> bool {
 pub(crate) async fn release(cx: &Context, host: &Host, file: &str) -> Result<()> {
     let pod = file.split('.').next().unwrap_or(file);
     if has(&host.files("-A", MANIFESTS).await?, pod) {
-        let text = format!("{} has a new manifest of {pod}, besides the one that kup has stopped", host.name);
-        return Err(
-            Failure::last(text).with_hint(format!("if the new one is right, delete {STOPPED}/{file} there"))
-        );
+        let text =
+            format!("{} has a new {pod} manifest in addition to the one that kup moved aside", host.name);
+        return Err(Failure::last(text)
+            .with_hint(format!("to keep the new one, delete {STOPPED}/{file} on that node")));
     }
     if pod == ETCD {
         restore::must_not_be_half_done(cx).await?;
@@ -165,8 +165,8 @@ pub(crate) async fn hold_stopped(host: &Host, pods: &[&str]) -> Result<()> {
     let there = host.files("-A", MANIFESTS).await?;
     for pod in pods {
         if has(&there, pod) || runs(host, pod).await? {
-            return Err(Failure::last(format!("{pod} still runs on {}", host.name))
-                .with_hint("stop it on every control plane first, with `stop static pods`"));
+            return Err(Failure::last(format!("{pod} is still running on {}", host.name))
+                .with_hint("first stop it on every control plane node with `stop static pods`"));
         }
     }
     Ok(())

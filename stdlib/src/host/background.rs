@@ -176,7 +176,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
             Err(error) => return Err(failure::shell(&error)),
         }
     }
-    let text = format!("the connection to {} was lost twice while a command was starting", host.name);
+    let text = format!("lost the connection to {} twice while starting a command", host.name);
     Err(Failure::transient(text))
 }
 
@@ -187,8 +187,8 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
     let properties = match state(host, &unit).await {
         Ok(Some(properties)) => properties,
         Ok(None) => {
-            return Err(Failure::unknown(format!("{} no longer knows of {what}", host.name))
-                .with_hint(format!("see `uptime` on {}: it may have been rebooted", host.name)));
+            return Err(Failure::unknown(format!("{} no longer has a record of {what}", host.name))
+                .with_hint(format!("check `uptime` on {}: it may have rebooted", host.name)));
         }
         Err(error) if is_away(&error) => return Ok(Unit::Away),
         Err(error) => return Err(failure::shell(&error)),
@@ -245,9 +245,9 @@ pub(crate) async fn follow(
 pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &Unit) -> Progress {
     let reason = match unit {
         Unit::Away => host.no_answer(),
-        Unit::Runs(line) if line.is_empty() => format!("{what} runs").into(),
+        Unit::Runs(line) if line.is_empty() => format!("{what} is running").into(),
         Unit::Runs(line) => line.as_str().into(),
-        Unit::Ended(_) => format!("{what} has ended").into(),
+        Unit::Ended(_) => format!("{what} has finished").into(),
     };
     Progress::Pending { handle: handle.clone(), reason, again: next_poll(cx, POLL_INTERVAL) }
 }
@@ -348,7 +348,7 @@ fn verbatim(word: &str) -> String {
 fn unit_name(cx: &Context, handle: &Value) -> Result<String> {
     match handle::read::<Handle>(handle)?.unit {
         Some(unit) => Ok(format!("kup-{}-{unit}", cx.run_id)),
-        None => Err(Failure::last("the journal's handle of this step names no unit")),
+        None => Err(Failure::last("this step's saved state in the journal has no unit name")),
     }
 }
 

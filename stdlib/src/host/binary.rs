@@ -91,7 +91,7 @@ pub async fn version_of(host: &Host, path: &str) -> Result<Version> {
 /// Runs a command that prints a version. `find` finds it in the output.
 pub(crate) async fn ask_version(host: &Host, argv: &[&str], find: FindVersion) -> Result<Version> {
     let said = host.ask(Command::read(argv.iter().copied())).await?;
-    let text = format!("`{}` names no version", argv.join(" "));
+    let text = format!("`{}` printed no version", argv.join(" "));
     find(&said).ok_or_else(|| Failure::last(text).with_output(failure::tail(&said)))
 }
 
@@ -126,8 +126,9 @@ pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<Strin
     if let Some(path) = program_in(&said, name) {
         return Ok(path.to_string());
     }
-    let hint =
-        format!("see `systemctl cat {unit}` there; kup cannot upgrade a node that runs it in another way");
+    let hint = format!(
+        "check `systemctl cat {unit}` on that node; kup can only upgrade binaries that run as this unit"
+    );
     Err(Failure::last(format!("{} has no unit {unit} that runs {name}", host.name)).with_hint(hint))
 }
 
@@ -148,8 +149,8 @@ pub async fn reaches(host: &Host, address: &str, mirror: &str) -> Result<()> {
 pub async fn reaches_with(host: &Host, curl: &str, address: &str, folder: &str) -> Result<()> {
     let output = host.run(Command::read([curl, "-fsSL", "--retry", "3", "--head", address])).await?;
     let Err(failure) = failure::expect(curl, output) else { return Ok(()) };
-    let message = format!("{} does not find {address}", host.name);
-    let hint = format!("name a mirror with `from`; it may be a folder on each node: file://{folder}");
+    let message = format!("{} cannot download {address}", host.name);
+    let hint = format!("set `from` to a mirror, or to a directory on each node: file://{folder}");
     Err(Failure { message, ..failure }.with_hint(hint))
 }
 
@@ -267,9 +268,9 @@ async fn expect_flags(host: &Host, binary: &Binary, file: &str) -> Result<()> {
     let Some((_, rest)) = output.stderr.split_once("unknown flag: ") else { return Ok(()) };
     let flag = failure::printable(rest.split(['"', '\n', ' ']).next().unwrap_or_default());
     let text =
-        format!("{} {} does not know the flag {flag} in the unit {unit}", binary.asset, binary.version);
+        format!("{} {} does not support the flag {flag} in the unit {unit}", binary.asset, binary.version);
     let hint = format!(
-        "remove it on {}: `systemctl cat {unit}` shows the file; then run `systemctl daemon-reload`",
+        "remove it on {} (`systemctl cat {unit}` shows the file), then run `systemctl daemon-reload`",
         host.name
     );
     Err(Failure::last(text).with_hint(hint))
@@ -283,20 +284,18 @@ pub fn listed_hash<'l>(list: &'l str, name: &str) -> Option<&'l str> {
 
 /// Returns the failure of a download whose hash is not the one that its release lists.
 pub fn wrong_hash(address: &str, found: &str, listed: &str) -> Failure {
-    Failure::transient(format!(
-        "{address} is not the file of its release: its hash is {found}, but the release lists {listed}"
-    ))
+    Failure::transient(format!("checksum mismatch for {address}: got {found}, expected {listed}"))
 }
 
 /// Checks that a download reports the version of its release.
 pub fn expect_version(address: &str, found: &Version, wanted: &Version) -> Result<()> {
-    if found == wanted { Ok(()) } else { Err(Failure::last(format!("{address} reports {found}"))) }
+    if found == wanted { Ok(()) } else { Err(Failure::last(format!("{address} reports version {found}"))) }
 }
 
 /// Returns the failure of an undo that does not find the old version of `path` in the file that was kept.
 pub fn not_kept(host: &Host, path: &str, kept: &str, old: &Version) -> Failure {
-    let hint = format!("put {old} into {path} on {} by hand", host.name);
-    Failure::last(format!("{kept} is not {old}")).with_hint(hint)
+    let hint = format!("manually install {old} as {path} on {}", host.name);
+    Failure::last(format!("{kept} is not version {old}")).with_hint(hint)
 }
 
 /// Restores the binary that was kept, unless it is already in place.

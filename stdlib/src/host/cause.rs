@@ -73,7 +73,7 @@ pub(crate) fn needs_another(error: &str) -> bool {
 
 /// Returns a line of a log as a cause. It is not shortened, because kup would not recognize a part of a secret.
 pub(crate) fn quoted(line: Option<&str>) -> Reason {
-    line.map(|line| format!("its last error: {}", failure::printable(line))).into_iter().collect()
+    line.map(|line| format!("last error: {}", failure::printable(line))).into_iter().collect()
 }
 
 /// Returns the whole chain of causes of a failure. It ends with the decisive line of the output, or else with its last line,
@@ -87,7 +87,7 @@ pub fn chain(failure: &Failure) -> Reason {
     let line = decisive_line(&failure.output).or_else(|| last(&failure.output, |line| !line.is_empty()));
     let mut lines: Vec<&str> = line.into_iter().chain(continuation(&failure.output)).collect();
     lines.retain(|line| !failure.message.contains(line));
-    if lines.is_empty() { reason } else { reason.because(format!("its output: {}", lines.join(" "))) }
+    if lines.is_empty() { reason } else { reason.because(format!("output: {}", lines.join(" "))) }
 }
 
 fn last(log: &str, is_wanted: impl Fn(&str) -> bool) -> Option<&str> {

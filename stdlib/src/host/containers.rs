@@ -178,8 +178,8 @@ pub(crate) async fn of_pod(host: &Host, pod: &str, container: &str) -> Result<Op
 
 /// Returns the failure for a missing container client, with the package to install.
 pub(crate) fn no_client(host: &Host) -> Failure {
-    Failure::last(format!("{} has neither `crictl` nor `ctr`: kup cannot see its containers", host.name))
-        .with_hint("install the package cri-tools there, from the repository of kubeadm; dnf needs `--disableexcludes=kubernetes`")
+    Failure::last(format!("{} has neither `crictl` nor `ctr`, so kup cannot inspect its containers", host.name))
+        .with_hint("install the cri-tools package from the Kubernetes repository; dnf needs `--disableexcludes=kubernetes`")
 }
 
 #[cfg(test)]

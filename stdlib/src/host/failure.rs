@@ -85,7 +85,7 @@ pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
     let said = said(output);
     let tail = tail(&said);
     let Some(known) = known(&said) else {
-        return Failure::last(format!("{what} ended with exit code {}", output.code)).with_output(tail);
+        return Failure::last(format!("{what} failed with exit code {}", output.code)).with_output(tail);
     };
     let holder = if known.name == "package-lock" { holder(&said) } else { None };
     let holder = holder.map(|(pid, name)| match name {
@@ -148,7 +148,7 @@ pub(crate) fn exit_code(output: &Output) -> Failure {
 
 /// Returns the failure of a command whose output kup does not understand.
 pub(crate) fn unreadable(command: &str, why: impl std::fmt::Display, said: &str) -> Failure {
-    Failure::last(format!("cannot read the output of `{command}`: {why}")).with_output(tail(said))
+    Failure::last(format!("cannot parse the output of `{command}`: {why}")).with_output(tail(said))
 }
 
 /// Returns whether the program is missing, judging by the exit code of the shell or the error of sudo. A login script can

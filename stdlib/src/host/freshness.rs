@@ -25,10 +25,10 @@ pub async fn check(cx: &Context, host: &Host, unit: &str, files: &[&str], note: 
     let shown = host.run(systemd::show_with_times(unit, PROPERTIES)).await?.stdout;
     // systemd keeps the time of the last start after the process has ended.
     if systemd::property(&shown, "MainPID") == "0" {
-        return Ok(needs(format!("{unit} does not run"), "restarted"));
+        return Ok(needs(format!("{unit} is not running"), "restarted"));
     }
     let Some((_, started)) = systemd::times(&shown) else {
-        return Ok(needs(format!("systemd does not say when {unit} has started"), "restarted"));
+        return Ok(needs(format!("systemd reports no start time for {unit}"), "restarted"));
     };
     let flags = flags_of(host, &shown).await.map_err(|error| failure::shell(&error))?;
     // systemd does not list a new drop-in before its next reload, but the folder shows the change.
@@ -40,9 +40,9 @@ pub async fn check(cx: &Context, host: &Host, unit: &str, files: &[&str], note: 
 
     let newest = change_times(host, &paths).await?.into_iter().max();
     Ok(match newest {
-        None => needs(format!("kup cannot read when the files of {unit} have changed"), "restarted"),
+        None => needs(format!("cannot read the modification times of the {unit} files"), "restarted"),
         Some((changed, path)) if changed > started + PRECISION => {
-            needs(format!("{} is newer than the process", failure::printable(&path)), "restarted")
+            needs(format!("{} changed after the process started", failure::printable(&path)), "restarted")
         }
         Some(_) => done(note),
     })

@@ -58,8 +58,8 @@ impl Host {
         if !host.is_windows() {
             return Ok(host);
         }
-        let text = format!("{} runs Windows, and this verb works on Linux only", host.name);
-        let hint = "leave it out with `where not windows`, or use `upgrade windows worker` of std/kubeadm";
+        let text = format!("{} runs Windows, but this verb supports only Linux", host.name);
+        let hint = "exclude it with `where not windows`, or use `upgrade windows worker` from std/kubeadm";
         Err(Failure::last(text).with_hint(hint).for_certain())
     }
 
@@ -151,7 +151,7 @@ impl Host {
 
     /// Returns the reason for waiting while the host is away. With it, the run looks whether the node has left the cluster.
     pub(crate) fn no_answer(&self) -> Reason {
-        let reason = Reason::from(format!("waiting for {} to answer", self.name)).awaiting(Awaited::Host);
+        let reason = Reason::from(format!("waiting for {} to respond", self.name)).awaiting(Awaited::Host);
         reason.blaming(Culprit::node(&self.name).down())
     }
 
@@ -216,8 +216,8 @@ impl Host {
         let name = &self.name;
         let left = Value::Size(left);
         let needs = Value::Size(needs);
-        let text = format!("{name} has {left} left for {what}, which need about {needs}");
-        Err(Failure::last(text).with_hint(format!("free some space on {name}: {}", folders.join(", "))))
+        let text = format!("{name} has only {left} free, but {what} need about {needs}");
+        Err(Failure::last(text).with_hint(format!("free up disk space on {name}: {}", folders.join(", "))))
     }
 
     /// Lists the files in a folder with `ls` and an option. The list is empty if the folder does not exist.

@@ -18,9 +18,9 @@ pub(crate) async fn must_outlive_pod(cx: &Context, folder: &Path) -> Result<()> 
     }
     match Host::here(cx).read(MOUNTS).await? {
         Some(mounts) if is_lost(&mounts, folder) => {
-            let text = format!("{} is deleted together with the pod in which kup runs", folder.display());
+            let text = format!("{} will be lost when kup's pod is deleted", folder.display());
             Err(Failure::last(text)
-                .with_hint("name a folder in a volume that the next pod has too, and not in an emptyDir")
+                .with_hint("use a directory on a persistent volume, not an emptyDir")
                 .for_certain())
         }
         Some(_) | None => Ok(()),

@@ -50,7 +50,7 @@ async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
 pub(crate) async fn start_error(host: &Host, unit: &str) -> Reason {
     let journal = read(host, unit).await.unwrap_or_default();
     let error = error_of_runtime(&journal).map(failure::printable);
-    error.map(|error| format!("{unit} says: {error}")).into_iter().collect()
+    error.map(|error| format!("{unit} logged: {error}")).into_iter().collect()
 }
 
 /// Returns the error of the last start of a runtime. containerd continues without a plugin that fails, and only warns.

@@ -14,7 +14,7 @@ pub async fn path_of(host: &Host, name: &str) -> Result<String> {
     match path.filter(|_| output.ok()) {
         Some(path) => Ok(path.to_string()),
         None => Err(Failure::last(format!("{} has no {file} on its PATH", host.name)).with_hint(
-            "add its folder, often C:\\k, to the PATH of the machine, and restart sshd there, which hands on its own",
+            "add its directory (often C:\\k) to the system PATH, and restart sshd to pick up the change",
         )),
     }
 }
@@ -44,7 +44,7 @@ pub(crate) async fn kubeadm_upgrade_node(
     let found = version_of(host, &kubeadm).await?;
     if found.minor() != target.minor() || found.release() < target.release() {
         return Err(Failure::last(format!("kubeadm on {} is {found}, not {target}", host.name))
-            .with_hint(format!("put `windows install kubeadm version={target}` before this step")));
+            .with_hint(format!("add `windows install kubeadm version={target}` before this step")));
     }
     let words = [kubeadm, "upgrade".to_string(), "node".to_string()];
     let output = host.run(Command::change(words.into_iter().chain(options))).await?;

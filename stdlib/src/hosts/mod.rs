@@ -61,18 +61,18 @@ struct Entry {
     units: BTreeMap<String, String>,
 }
 
-const FORMAT: &str = "a host looks like `[[host]]`, and below it `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` may follow";
+const FORMAT: &str = "start each host with `[[host]]` and `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` are optional";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
 pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
     if ansible::is_inventory(text) {
         let hint = "convert it with `kup hosts INVENTORY > hosts.toml`, and pass the new file";
-        return Err(Hinted::new("this is an Ansible inventory, and kup reads hosts from TOML", hint));
+        return Err(Hinted::new("this is an Ansible inventory, but kup expects a TOML hosts file", hint));
     }
     let file: File =
         toml::from_str(text).map_err(|e| Hinted::new(toml_mistake(text, e.span(), e.message()), FORMAT))?;
     if file.host.is_empty() {
-        return Err(Hinted::new("the hosts file names no host", FORMAT));
+        return Err(Hinted::new("the hosts file lists no hosts", FORMAT));
     }
     let mut names = HashSet::new();
     let mut ways = HashMap::new();
@@ -86,9 +86,9 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
         check_ssh(&name, &ssh)?;
         if let Some(other) = ways.insert(ssh.clone(), name.clone()) {
             return Err(Hinted::new(
-                format!("hosts `{other}` and `{name}` are one machine: both have the ssh name `{ssh}`"),
-                "give each host the `ssh` of its own machine; a machine with two roles is one host, \
-                 `roles = [\"control-plane\", \"etcd\"]`",
+                format!("hosts `{other}` and `{name}` have the same SSH destination `{ssh}`"),
+                "give each host a different `ssh`; list a machine with two roles once, with `roles = \
+                 [\"control-plane\", \"etcd\"]`",
             ));
         }
         let sudo_password = sudo_password
@@ -112,15 +112,15 @@ pub fn secret_reference(value: toml::Value) -> Option<Secret> {
 }
 
 fn not_a_reference(host: &str) -> Hinted {
-    let hint = "write where it is: `sudo_password = { env = \"NAME\" }`, `{ file = \"PATH\" }` or \
-                `{ command = \"LINE\" }`";
-    Hinted::new(format!("the password itself is never in a file of hosts (host `{host}`)"), hint)
+    let hint = "use a reference: `sudo_password = { env = \"NAME\" }`, `{ file = \"PATH\" }` or `{ command \
+        = \"LINE\" }`";
+    Hinted::new(format!("a hosts file must not contain a plain-text password (host `{host}`)"), hint)
 }
 
 /// Rejects invalid node names, because names are used in commands, in file names and in terminal output.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if name == LOCAL {
-        return Err(format!("no node may be called `{LOCAL}`: it means the machine where kup runs"));
+        return Err(format!("the node name `{LOCAL}` is reserved for the machine that runs kup"));
     }
     let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '.');
     let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
@@ -129,7 +129,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         return Ok(());
     }
     let name = name.escape_debug();
-    Err(format!("`{name}` cannot be the name of a node: lowercase letters, digits, `-` and `.` make one"))
+    Err(format!("`{name}` is not a valid node name: use lowercase letters, digits, `-` and `.`"))
 }
 
 /// Returns whether a label has only the characters that the API allows. Such a label is safe in a shell command.
@@ -141,8 +141,9 @@ pub(crate) fn is_label(key: &str, value: &str) -> bool {
 
 fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), Hinted> {
     let Some((key, _)) = labels.iter().find(|(key, value)| !is_label(key, value)) else { return Ok(()) };
-    let hint = "use letters, digits, `-`, `_` and `.`; the name of a label may also have `/`";
-    let message = format!("the label `{}` of host `{name}` has an invalid character", key.escape_debug());
+    let hint = "use letters, digits, `-`, `_` and `.`; a label key may also contain `/`";
+    let message =
+        format!("the label `{}` of host `{name}` contains an invalid character", key.escape_debug());
     Err(Hinted::new(message, hint))
 }
 
@@ -152,7 +153,7 @@ fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinte
     let wrong = units.iter().find(|(program, unit)| !PROGRAMS.contains(&program.as_str()) || !is_unit(unit));
     let Some((program, _)) = wrong else { return Ok(()) };
     let programs = PROGRAMS.join(", ");
-    let hint = format!("write `units = {{ kube-apiserver = \"k8s-api\" }}`; the programs are {programs}");
+    let hint = format!("use `units = {{ kube-apiserver = \"k8s-api\" }}`; valid components are {programs}");
     let message = format!("`units` of host `{name}` has an invalid entry `{}`", program.escape_debug());
     Err(Hinted::new(message, &hint))
 }
@@ -162,13 +163,13 @@ pub(crate) fn check_ssh(name: &str, ssh: &str) -> Result<(), String> {
     // Without a scheme, a colon can belong to the user: some bastions expect `ann:w1@bastion`.
     if ssh.contains("://") && Address(ssh).has_login() {
         return Err(format!(
-            "`ssh` of host `{name}` has a password, which ssh does not use; remove it, and log in with a key"
+            "`ssh` of host `{name}` contains a password, which ssh does not use; remove it, and log in with a key"
         ));
     }
     let plain = |c: char| c.is_ascii_graphic() && !"'\"`$;&|<>\\(){}*?!#".contains(c);
     if ssh.is_empty() || ssh.starts_with('-') || !ssh.chars().all(plain) {
         return Err(format!(
-            "`{}` is not a destination for ssh (host `{name}`)",
+            "`{}` is not a valid SSH destination (host `{name}`)",
             Address(ssh).to_string().escape_debug()
         ));
     }

@@ -30,8 +30,8 @@ pub(crate) async fn images(
             Ok(Some(images).filter(|images| !images.is_empty()))
         }
         Answer::Refused(said) if is_next => {
-            let text = format!("kubeadm {to} refuses the ClusterConfiguration: {}", cause(&said));
-            let hint = "correct it: `kubectl -n kube-system edit configmap kubeadm-config`";
+            let text = format!("kubeadm {to} rejects the ClusterConfiguration: {}", cause(&said));
+            let hint = "fix it: `kubectl -n kube-system edit configmap kubeadm-config`";
             Err(KUBEADM_CONFIGURATION.failure(text, hint).with_output(failure::tail(&said)))
         }
         // `download packages` has warned if the node cannot run a downloaded program.
@@ -63,8 +63,8 @@ pub(super) async fn validate(
     let input = documents.join("---\n");
     let args = ["config", "validate", "--config", "/dev/stdin"].map(String::from);
 
-    let hint = "kubeadm must validate the change, so kup needs such a node with ssh and kubeadm";
-    let mut unasked = Failure::last("kup knows no control plane node").with_hint(hint);
+    let hint = "kup validates the change with kubeadm, so it needs SSH access to a control plane node";
+    let mut unasked = Failure::last("no control plane node found").with_hint(hint);
     let nodes: Vec<&Node> = facts::control_planes(cx).collect();
     for node in nodes {
         let host = Host::named(cx, node);
@@ -72,9 +72,9 @@ pub(super) async fn validate(
             Ok(Answer::Accepted(_)) => return Ok(()),
             Ok(Answer::Refused(said)) => {
                 let text =
-                    format!("kubeadm on {} refuses the new {}: {}", node.name, kind.name, cause(&said));
+                    format!("kubeadm on {} rejects the new {}: {}", node.name, kind.name, cause(&said));
                 let hint = format!(
-                    "correct {path}. If the mistake is not in this file: `kubectl -n kube-system edit configmap {}`",
+                    "fix {path}, or if the error is not in that file: `kubectl -n kube-system edit configmap {}`",
                     kind.map
                 );
                 return Err(Failure::last(text)
@@ -83,9 +83,9 @@ pub(super) async fn validate(
                     .for_certain());
             }
             Ok(Answer::Unasked(_)) => {
-                let text =
-                    format!("{} cannot run kubeadm, which must validate the new {}", node.name, kind.name);
-                unasked = Failure::last(text).with_hint("check that `sudo kubeadm version` works there");
+                let text = format!("{} cannot run kubeadm to validate the new {}", node.name, kind.name);
+                unasked =
+                    Failure::last(text).with_hint("check that `sudo kubeadm version` works on that node");
             }
             Err(failure) => unasked = failure,
         }

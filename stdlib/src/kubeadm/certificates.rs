@@ -46,9 +46,9 @@ impl Certificate {
     /// Formats the remaining time: `apiserver 12 days`, `etcd-server expired`.
     pub(crate) fn remaining(&self) -> String {
         match self.residual_time {
-            left if left <= 0 => format!("{} expired", self.name),
-            left if left < 2 * DAY => format!("{} {} hours", self.name, left / 3600),
-            left => format!("{} {} days", self.name, left / DAY),
+            left if left <= 0 => format!("{} has expired", self.name),
+            left if left < 2 * DAY => format!("{} expires in {} hours", self.name, left / 3600),
+            left => format!("{} expires in {} days", self.name, left / DAY),
         }
     }
 }
@@ -62,7 +62,7 @@ impl Certificates {
         if !output.ok() && output.stderr.contains("unknown shorthand flag: 'o'") {
             let said = host.ask(Command::read(ASK.split(' ')).as_root()).await?;
             return Certificates::of_table(&said)
-                .ok_or_else(|| failure::unreadable(ASK, "it is not the table of v1.28", &said));
+                .ok_or_else(|| failure::unreadable(ASK, "it is not in the table format of v1.28", &said));
         }
         let output = failure::expect(ASK, output)?;
         // kubeadm may print log messages before the JSON document.

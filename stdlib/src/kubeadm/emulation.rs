@@ -134,9 +134,7 @@ pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest:
     let old = servers.iter().find_map(|server| Some((server, server.emulates.filter(|old| *old < oldest)?)));
     let Some((Server { node, version, .. }, old)) = old else { return Ok(()) };
     let new = target.minor();
-    let text = format!(
-        "the kube-apiserver of {node} is {version}, but it behaves like {old}, which is too old for {new}"
-    );
+    let text = format!("kube-apiserver {version} on {node} emulates {old}, which is too old for {new}");
     let upgrade = Remedy::run("std/kubeadm-minor", &[("target", &version.to_string())]);
     let hint = Advice::new("finish that upgrade first: continue its run with `kup resume`, or ", upgrade, "");
     Err(VERSION_SKEW.failure(text, hint))

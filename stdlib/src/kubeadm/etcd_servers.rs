@@ -74,11 +74,11 @@ pub(crate) async fn judge(
     };
     if is_list(&kept) {
         let text = format!(
-            "--{FLAG} of the ClusterConfiguration has several members, as after `smooth=true` of kup 0.4.0. So one member that \
-             hangs can stall all API servers for about 40 seconds"
+            "--{FLAG} in the ClusterConfiguration lists several etcd members, as set by `smooth=true` \
+             in kup 0.4.0. One hung member can stall all API servers for about 40 seconds"
         );
         let hint = Advice::new(
-            "let each API server use its own member again: ",
+            "point each API server back to its local member: ",
             Remedy::run("std/etcd-servers", &[("members", "own")]),
             "",
         );
@@ -87,7 +87,7 @@ pub(crate) async fn judge(
 
     let of_pod = |pod: &Pod| {
         let (_, value) = flags::pairs(api::command_words(pod).cloned()).find(|(name, _)| name == FLAG)?;
-        Some((format!("the API server of {}", api::node_name(pod)?), value))
+        Some((format!("the API server on {}", api::node_name(pod)?), value))
     };
     let pods = api::static_pods(&kube).await?;
     let servers = pods.iter().filter(|pod| api::component(pod) == Some(SERVER)).filter_map(of_pod);
@@ -96,8 +96,8 @@ pub(crate) async fn judge(
     let Some((place, list)) = lists.find(|(_, list)| is_stale(list, &members)) else { return Ok(()) };
     let gone = flags::listed(&list).find(|url| !members.iter().any(|member| member == url));
     let text = match gone {
-        Some(url) => format!("--{FLAG} of {place} has {url}, which is not a member of etcd"),
-        None => format!("--{FLAG} of {place} does not have all members of etcd: {}", members.join(", ")),
+        Some(url) => format!("--{FLAG} of {place} lists {url}, which is not an etcd member"),
+        None => format!("--{FLAG} of {place} does not list all etcd members: {}", members.join(", ")),
     };
     let finding = ETCD_SERVERS.here(text).with_hint(Advice::new(
         "update the list: ",
@@ -172,9 +172,9 @@ pub(crate) struct UpdateEtcdServers;
 impl Action for UpdateEtcdServers {
     async fn check(&self, cx: &Context) -> Result<Check> {
         Ok(match StaleLists::of(cx, &Host::of(cx)?).await? {
-            None => done("the API servers have no list of members"),
+            None => done("the API servers use no etcd member list"),
             Some(StaleLists { configuration: false, manifest: None, .. }) => {
-                done("the list of members is true")
+                done("the etcd member list is up to date")
             }
             Some(StaleLists { members, manifest, .. }) => needs(manifest.unwrap_or_default(), members),
         })
@@ -197,10 +197,10 @@ impl Action for UpdateEtcdServers {
         // Only this flag changes, so that the manifest keeps its patches and all changes by hand.
         let text = manifest::read(&host, SERVER).await?;
         if !manifest::replace(&host, SERVER, &text.replace(&old, &stale.members)).await? {
-            let text = format!("kup cannot find {old} in {} on {}", manifest::path(SERVER), host.name);
-            return Err(Failure::last(text).with_hint(format!("write --{FLAG}={} there", stale.members)));
+            let text = format!("cannot find {old} in {} on {}", manifest::path(SERVER), host.name);
+            return Err(Failure::last(text).with_hint(format!("set --{FLAG}={} in that file", stale.members)));
         }
-        Ok(pending(&Value::Text(hash), format!("waiting for {SERVER} of {}", host.name), POLL_INTERVAL))
+        Ok(pending(&Value::Text(hash), format!("waiting for {SERVER} on {}", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

@@ -14,7 +14,7 @@ pub(crate) fn reminder(cluster: &Inventory, to: &Version) -> Option<String> {
     let Installer { name, variable, place, risk, .. } = Installer::of(cluster)?;
     let value = to.bare();
     Some(format!(
-        "{name} has set up this cluster: set `{variable}: {value}` in its inventory ({place}). {risk}"
+        "{name} installed this cluster: set `{variable}: {value}` in its inventory ({place}). {risk}"
     ))
 }
 
@@ -26,15 +26,15 @@ pub(crate) fn warnings(cluster: &Inventory, to: &Version) -> Vec<String> {
         reminder(cluster, to).into_iter().chain([installer.support(to)]).collect();
     if cluster.version.as_ref().is_some_and(|now| now.minor() != to.minor()) {
         warnings.push(format!(
-            "with `{variable}`, the next run of {name} also changes {}, unless its inventory sets them. etcd can get a new \
-             minor version, and cannot go back",
+            "with the new `{variable}`, the next {name} run also changes {}, unless the inventory pins \
+             them. etcd may move to a new minor version, which cannot be rolled back",
             installer.followers.join(", ")
         ));
     }
     if cluster.version.as_ref().is_some_and(|now| now < to) && !options::can_skip_addons(to.minor()) {
         warnings.push(format!(
-            "kubeadm {to} cannot skip add-ons: it overwrites CoreDNS, and points kube-proxy to the first control plane node. \
-             Run {name} after the upgrade to restore them"
+            "kubeadm {to} cannot skip add-ons: it overwrites CoreDNS and points kube-proxy to the first \
+             control plane node. Run {name} after the upgrade to restore them"
         ));
     }
     warnings

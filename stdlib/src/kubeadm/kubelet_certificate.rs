@@ -48,7 +48,7 @@ pub(crate) async fn check(
     let current = format!("{}/{CURRENT}", kubelet.flag("cert-dir").unwrap_or("/var/lib/kubelet/pki"));
     if user != own {
         let text =
-            format!("{path} has the certificate of `{user}`, and kubeadm takes the name of the node from it");
+            format!("{path} contains a certificate for `{user}`, from which kubeadm derives the node name");
         let hint = format!(
             "run `kubeadm kubeconfig user --org system:nodes --client-name {own}` on a control plane node, save its output as \
              {path} on {node}, delete {current} there, and restart the kubelet"
@@ -57,14 +57,14 @@ pub(crate) async fn check(
     } else if end <= timestamp(now + left) {
         let has_expired = end <= timestamp(now);
         let text = match has_expired {
-            true => format!("the certificate in {path} expired on {day}, so the kubelet cannot start again"),
+            true => format!("the certificate in {path} expired on {day}, so the kubelet cannot restart"),
             false => {
-                format!("the certificate in {path} expires on {day}, and the kubelet cannot start after that")
+                format!("the certificate in {path} expires on {day}, after which the kubelet cannot restart")
             }
         };
         let hint = format!(
-            "in {path}, replace the certificate and its key with `client-certificate: {current}` and `client-key: {current}`; \
-             the kubelet renews that file itself"
+            "in {path}, replace the embedded certificate and key with `client-certificate: {current}` \
+             and `client-key: {current}`; the kubelet rotates that file automatically"
         );
         findings.put(refuse && has_expired, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
     }

@@ -84,7 +84,7 @@ impl KubeletFiles {
         let kube = api::client(&cx.ports)?;
         if api::live_node(&kube, &host.name).await?.cri_socket != self.socket {
             let patch = json!({ "metadata": { "annotations": { ANNOTATION: self.socket } } });
-            let what = format!("restore the socket of the container runtime of {}", host.name);
+            let what = format!("restore the CRI socket annotation of {}", host.name);
             api::call(&what, api::patch_node(&kube, &host.name, &patch)).await?;
         }
         Ok(has_changed)

@@ -25,8 +25,8 @@ pub(crate) fn path(name: &str) -> String {
 /// Reads the manifest of a component. Fails if there is none.
 pub(super) async fn read(host: &Host, name: &str) -> Result<String> {
     host.read(&path(name)).await?.ok_or_else(|| {
-        Failure::last(format!("{} has no manifest of {name}", host.name))
-            .with_hint(format!("look into {MANIFESTS} there"))
+        Failure::last(format!("{} has no {name} manifest", host.name))
+            .with_hint(format!("check {MANIFESTS} on that node"))
     })
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn missing(
         // The apiserver itself may be restarting.
         Err(failure) => Some(failure.message),
         Ok(pods) => match pods.iter().find(|pod| pod.name == name) {
-            None => Some(format!("{} shows no {name}", host.name)),
+            None => Some(format!("{} has no {name} pod", host.name)),
             Some(pod) if !is_new(pod) => Some(format!("waiting for the kubelet to start {new}")),
             Some(pod) if !pod.ready => Some(format!("{name} is not Ready")),
             Some(_) => None,
@@ -86,9 +86,11 @@ pub(super) async fn overdue(cx: &Context, host: &Host, name: &str, failure: Fail
     let since = health::since(node.ready.as_ref().and_then(|ready| ready.last_transition_time.as_ref()));
     let cause = health::node::kubelet_failure(cx, &host.name, format!("{why}{since}")).await;
     // The kubelet may use the apiserver of its own node, which then has to run first.
-    let hint =
-        format!("{}; `crictl ps -a --name {name}` on {} shows whether {name} runs", cause.hint, host.name);
-    Failure::last(format!("{name} of {} is not Ready", host.name)).because(cause.reason()).with_hint(hint)
+    let hint = format!(
+        "{}; `crictl ps -a --name {name}` on {} shows whether {name} is running",
+        cause.hint, host.name
+    );
+    Failure::last(format!("{name} on {} is not Ready", host.name)).because(cause.reason()).with_hint(hint)
 }
 
 /// Waits until the API shows the pod as new and Ready. Fails after some time.

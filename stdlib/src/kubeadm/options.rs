@@ -83,9 +83,8 @@ impl Options {
         let is_broken =
             |word: &&String| word.is_empty() || word.contains(|c: char| c == ',' || c.is_whitespace());
         if let Some(word) = options.skipped.iter().chain(&options.ignored).find(is_broken) {
-            let hint =
-                "write each name as a separate item: skip_phases=[\"addon/coredns\", \"addon/kube-proxy\"]";
-            return Err(Failure::last(format!("`{word}` is not one name")).with_hint(hint));
+            let hint = "list each name separately: skip_phases=[\"addon/coredns\", \"addon/kube-proxy\"]";
+            return Err(Failure::last(format!("`{word}` is not a single name")).with_hint(hint));
         }
         if options.emulate {
             SKIPPED_BY_EMULATION.into_iter().for_each(|phase| options.skip(phase));
@@ -156,15 +155,15 @@ pub(crate) fn can_skip_addons(release: Minor) -> bool {
 
 /// Returns a note if the target is newer than the table of phases.
 pub(crate) fn note(to: Minor) -> Option<String> {
-    TABLE.dated.note("kubeadm's phases", to)
+    TABLE.dated.note("kubeadm phases", to)
 }
 
 /// Returns the folder of patches. A relative path is an error, because kubeadm would resolve it from an arbitrary working directory.
 pub(crate) fn patches(cx: &Context) -> Result<Option<&str>> {
     match args::optional_text(cx, "patches") {
         Some(folder) if !folder.starts_with('/') => {
-            Err(Failure::last(format!("the folder of patches `{folder}` is not an absolute path"))
-                .with_hint("name a folder on the nodes, e.g. patches=/etc/kubernetes/patches"))
+            Err(Failure::last(format!("the patches directory `{folder}` is not an absolute path"))
+                .with_hint("use a directory on the nodes, e.g. patches=/etc/kubernetes/patches"))
         }
         folder => Ok(folder),
     }
@@ -179,11 +178,11 @@ fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
         let known: Vec<&str> =
             TABLE.phase.iter().filter(|phase| !phase.kept).map(|phase| phase.name.as_str()).collect();
         return Err(Failure::last(format!("`kubeadm upgrade` has no phase `{name}`"))
-            .with_hint(format!("skip_phases takes {}", known.join(", "))));
+            .with_hint(format!("skip_phases accepts {}", known.join(", "))));
     };
     if phase.kept {
-        let text = format!("without the phase {name} kubeadm does not upgrade the control plane");
-        return Err(Failure::last(text).with_hint("take it out of skip_phases"));
+        let text = format!("kubeadm cannot upgrade the control plane without the {name} phase");
+        return Err(Failure::last(text).with_hint("remove it from skip_phases"));
     }
     let since = match command {
         Upgrade::Apply => phase.apply,
@@ -192,11 +191,11 @@ fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
     match since {
         Some(since) if since > release => {
             let text = format!(
-                "`{}` can skip the phase {name} since {since}, and this is {release}",
+                "`{}` can skip the {name} phase only since {since}, but this is {release}",
                 command.words()
             );
-            let hint = "take it out of skip_phases; before v1.32 kubeadm leaves kube-proxy or CoreDNS alone where its \
-                        ConfigMap is missing";
+            let hint = "remove it from skip_phases; before v1.32, kubeadm skips kube-proxy or CoreDNS if \
+                its ConfigMap is missing";
             Err(Failure::last(text).with_hint(hint))
         }
         since => Ok(since.is_some()),

@@ -71,7 +71,7 @@ impl Patches {
         }
         Patches::parse(folder, &output.stdout).map(Some).map_err(|why| {
             Failure::last(format!("{}: {why}", host.name)).with_hint(
-                "name the files as kubeadm does, e.g. kube-apiserver0+merge.yaml; see `kubeadm upgrade apply --help`",
+                "follow kubeadm's file naming, e.g. kube-apiserver0+merge.yaml; see `kubeadm upgrade apply --help`",
             )
         })
     }
@@ -96,7 +96,7 @@ impl Patches {
                 all.ignored.push(format!("{folder}/{path}"));
                 continue;
             };
-            let documents = documents(&text).map_err(|_| format!("{folder}/{path} is not YAML"))?;
+            let documents = documents(&text).map_err(|_| format!("{folder}/{path} is not valid YAML"))?;
             let patch = |document| Patch { file: format!("{folder}/{path}"), target, kind, document };
             all.patches.extend(documents.into_iter().filter(|document| !document.is_null()).map(patch));
         }
@@ -124,7 +124,7 @@ impl Patches {
     /// Applies the patches for a target. The error names the file of a patch that cannot be applied.
     pub(crate) fn apply(&self, target: &str, to: &mut Json) -> Result<(), String> {
         for patch in self.patches.iter().filter(|patch| patch.target == target) {
-            let unfit = || format!("{} does not fit what kubeadm writes for {target}", patch.file);
+            let unfit = || format!("{} does not apply to what kubeadm generates for {target}", patch.file);
             match patch.kind {
                 Kind::Merge => document::merge(to, &patch.document),
                 Kind::Strategic => strategic(to, &patch.document),
@@ -151,7 +151,7 @@ fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
         Some(kind) if kind.starts_with("+json") => Kind::Json,
         Some(kind) if kind.starts_with("+merge") => Kind::Merge,
         Some(kind) if kind.starts_with('+') && !kind.starts_with("+strategic") => {
-            return Err(format!("the patch {name} has an unknown kind: it must be json, merge or strategic"));
+            return Err(format!("the patch {name} has an unknown type: use json, merge or strategic"));
         }
         _ => Kind::Strategic,
     };

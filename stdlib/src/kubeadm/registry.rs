@@ -154,7 +154,7 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
             Found::NoAnswer => {
                 let registry = image.name.split('/').next().unwrap_or_default();
                 answer.note = Some(format!(
-                    "{} cannot ask {registry}, so only the download checks the images",
+                    "{} cannot query {registry}, so the images are checked only when they are pulled",
                     host.name
                 ));
                 continue;

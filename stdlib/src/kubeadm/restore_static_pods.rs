@@ -36,7 +36,7 @@ impl Action for RestoreStaticPods {
         newer.retain(|(_, text)| image(text).as_ref() != Some(&to));
         let Some((_, first)) = newer.last() else {
             return Ok(match lacks(cx, &host, &to).await? {
-                None => done(format!("the control plane of {} is at {to}", host.name)),
+                None => done(format!("the control plane on {} is at {to}", host.name)),
                 Some(now) => needs(now, to.to_string()),
             });
         };
@@ -75,8 +75,8 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<
     upgrade::wait_for_end(cx, host).await?;
     let kube = api::client(&cx.ports)?;
     if let Some(run) = CLUSTER.read(&kube).await?.way_back.filter(|run| *run != cx.run_id) {
-        let text = format!("run {run} has continued this upgrade, so this run cannot undo it");
-        return Err(Failure::last(text).with_hint(format!("undo the later run: `kup rollback {run}`")));
+        let text = format!("run {run} continued this upgrade, so this run cannot roll it back");
+        return Err(Failure::last(text).with_hint(format!("roll back the later run: `kup rollback {run}`")));
     }
     let old = saved.get("kube-apiserver").and_then(Value::as_text).and_then(image);
     let servers = emulation::servers(&kube).await?;
@@ -85,9 +85,9 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<
         let node = &server.node;
         let minor = server.behaves_like();
         return Err(Failure::last(format!(
-            "the kube-apiserver of {node} already behaves like {minor}, so the old version may not read what is stored now"
+            "kube-apiserver on {node} already acts as {minor}, so the old version may be unable to read the stored data"
         ))
-        .with_hint("std/rollback-control-plane goes back by one minor"));
+        .with_hint("std/rollback-control-plane downgrades by one minor version"));
     }
     put(cx, host, saved, COMPONENTS).await
 }
@@ -113,23 +113,23 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress> {
         if image(&text).as_ref() != Some(&to) {
             let old = backup(&host, name, &to).await?.ok_or_else(|| no_backup(&host, &to))?;
             manifest::replace(&host, name, &old).await?;
-            return Ok(pending(&handle(now), format!("waiting for {name} of {}", host.name), POLL_INTERVAL));
+            return Ok(pending(&handle(now), format!("waiting for {name} on {}", host.name), POLL_INTERVAL));
         }
 
         let wanted = format!("{name} {to}");
         if let Some(reason) = manifest::missing(cx, &host, name, &wanted, |pod| runs(pod, &to)).await {
             if manifest::is_overdue(cx, &host, name, since).await {
                 let hint = format!(
-                    "see `crictl ps -a --name {name}` and `crictl logs` there; `kup rollback` puts the newer one back"
+                    "check `crictl ps -a --name {name}` and `crictl logs` on that node; `kup rollback` restores the newer version"
                 );
-                let text = format!("{name} {to} of {} does not come up: {reason}", host.name);
+                let text = format!("{name} {to} on {} does not start: {reason}", host.name);
                 let failure = Failure::last(text).with_hint(hint);
                 return Err(manifest::overdue(cx, &host, name, failure).await);
             }
             return Ok(pending(&handle(since), reason, POLL_INTERVAL));
         }
     }
-    Ok(Progress::Done(Value::Text(format!("etcd of {} stays as it is", host.name))))
+    Ok(Progress::Done(Value::Text(format!("etcd on {} is unchanged", host.name))))
 }
 
 /// Returns whether a node has a backup of a version for each manifest with another one.
@@ -160,8 +160,8 @@ async fn backup(host: &Host, component: &str, to: &Version) -> Result<Option<Str
 
 /// Returns the failure for a node without the manifests of a version.
 pub(crate) fn no_backup(host: &Host, to: &Version) -> Failure {
-    Failure::last(format!("{} has no manifests of {to} in {BACKUPS}/{BACKUP}*", host.name)).with_hint(
-        "kubeadm saves the manifests that it replaces in an upgrade; without them this node cannot go back",
+    Failure::last(format!("{} has no {to} manifests in {BACKUPS}/{BACKUP}*", host.name)).with_hint(
+        "kubeadm backs up the manifests during an upgrade; without them, this node cannot be downgraded",
     )
 }
 
@@ -182,7 +182,7 @@ async fn lacks(cx: &Context, host: &Host, to: &Version) -> Result<Option<String>
     let pods = upgrade::components(&api::client(&cx.ports)?, &host.name).await?;
     let mut pods = pods.iter().filter(|pod| COMPONENTS.contains(&pod.name.as_str()));
     let late = pods.find(|pod| !pod.ready || pod.version.as_ref() != Some(to));
-    Ok(late.map(|pod| format!("{} is not there yet", pod.name)))
+    Ok(late.map(|pod| format!("{} is not Ready on this version yet", pod.name)))
 }
 
 /// Returns the version in the image tag of a manifest.

@@ -22,7 +22,7 @@ impl Action for SetProxyVersion {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
         let Some(image) = api::proxy_image(&api::client(&cx.ports)?).await? else {
-            return Ok(done("there is no kube-proxy: a network plugin replaces it"));
+            return Ok(done("there is no kube-proxy: the CNI plugin replaces it"));
         };
         let now = api::tag(&image).unwrap_or_default().to_string();
         if now.parse::<Version>().is_ok_and(|version| version.release() == to) {
@@ -48,7 +48,7 @@ impl Action for SetClusterVersion {
         let to = args::version(cx, "to")?.release();
         let now = upgrade::configured(&api::client(&cx.ports)?).await?;
         if now == to {
-            return Ok(done(format!("the cluster's configuration names {to}")));
+            return Ok(done(format!("the ClusterConfiguration is at {to}")));
         }
         Ok(needs_with(now.to_string(), to.to_string(), Value::Version(now)))
     }
@@ -84,7 +84,7 @@ async fn write(kube: &kube::Client, image: &str) -> Result<()> {
     let patch =
         json!({ "spec": { "template": { "spec": { "containers": [{ "name": PROXY, "image": image }] } } } });
     let params = PatchParams { field_manager: Some("kup".to_string()), ..PatchParams::default() };
-    api::call("change kube-proxy", sets.patch(PROXY, &params, &Patch::Strategic(&patch))).await.map(drop)
+    api::call("update kube-proxy", sets.patch(PROXY, &params, &Patch::Strategic(&patch))).await.map(drop)
 }
 
 #[cfg(test)]

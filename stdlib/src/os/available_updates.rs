@@ -41,10 +41,10 @@ pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Fi
     }
     Ok(dnf::newer_amazon_release(host).await?.map(|newest| {
         let text = format!(
-            "{} is locked to its release of Amazon Linux, and does not get the updates of {newest}",
+            "{} is locked to its Amazon Linux release, so it does not receive the updates in {newest}",
             host.name
         );
-        nameless(text).with_hint(Advice::new("name the release: ", Remedy::set("release", newest), ""))
+        nameless(text).with_hint(Advice::new("choose the release: ", Remedy::set("release", newest), ""))
     }))
 }
 
@@ -75,8 +75,9 @@ impl NewMinor {
 
     /// Returns the warning that an upgrade of the system leaves it out.
     pub(super) fn left_out(&self, node: &str) -> Finding {
-        let text = format!("kup leaves out the update of {}, which is another minor version", self.text());
-        let hint = "upgrade the runtime separately with std/containerd, or with the setting `container_runtime` of an upgrade of Kubernetes";
+        let text = format!("kup skips the update of {}, because it changes the minor version", self.text());
+        let hint =
+            "upgrade the runtime with std/containerd, or set `container_runtime` during a Kubernetes upgrade";
         RUNTIME.on(node, text).with_hint(hint)
     }
 }

@@ -22,7 +22,8 @@ pub(super) fn to_leave_out(
     for runtime in &updates.runtimes {
         let name = runtime.installed.name.clone();
         if has_script {
-            let text = format!("the script could bring {}, which is another minor version", runtime.text());
+            let text =
+                format!("the script could upgrade {}, which changes the minor version", runtime.text());
             return Err(Box::new(
                 UNHELD_PACKAGES.on(&packages.host.name, text).with_hint(packages.how_to_hold(&[name])),
             ));
@@ -34,8 +35,10 @@ pub(super) fn to_leave_out(
 
 /// Returns the finding for packages of Kubernetes that would change.
 fn would_change(packages: &Packages<'_>, loose: &[String]) -> Finding {
-    let text =
-        format!("it would bring {} to another version, too, because nothing holds them", loose.join(", "));
+    let text = format!(
+        "the OS update would also change the version of {}, because they are not held",
+        loose.join(", ")
+    );
     UNHELD_PACKAGES.on(&packages.host.name, text).with_hint(packages.how_to_hold(loose))
 }
 
@@ -68,7 +71,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
     if !unheld.is_empty() {
         // The run reads the package index again.
         let text = format!(
-            "nothing holds {}, so it stops after the drain if they have an update",
+            "no hold on {}: the OS update will stop after the drain if they have updates",
             unheld.join(", ")
         );
         findings.warn(UNHELD_PACKAGES.on(&node.name, text).with_hint(packages.how_to_hold(&unheld)));

@@ -30,7 +30,7 @@ impl Action for OsUpgrade {
         warnings.extend(updates.runtimes.iter().map(|runtime| runtime.left_out(&host.name)));
         if updates.own.is_empty() {
             let findings = Findings { warnings, ..Findings::default() };
-            let summary = format!("no package of {} waits for an update", host.name);
+            let summary = format!("{} has no pending package updates", host.name);
             return findings.conclude(summary, "").map(Check::Done);
         }
         if OsUpgradeArgs::of(cx)?.script.is_some() {
@@ -40,9 +40,9 @@ impl Action for OsUpgrade {
         // A step with work has no warnings, so the plan shows them with the change.
         let mut desired = "up to date".to_string();
         for warning in warnings {
-            desired += &format!(", but {}. To do: {}", warning.text, warning.hint);
+            desired += &format!(", but {}. Fix: {}", warning.text, warning.hint);
         }
-        Ok(needs_with(count(updates.own.len(), "old package"), desired, updates.record()))
+        Ok(needs_with(count(updates.own.len(), "outdated package"), desired, updates.record()))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
@@ -90,7 +90,7 @@ impl Action for OsUpgrade {
 pub(super) async fn check_script(cx: &Context) -> Result<String> {
     match args::optional_text(cx, "file") {
         Some(_) => run_script::read(cx, "file").await.map(|(file, _)| format!("found {file}")),
-        None => Ok("the updates need no script".to_string()),
+        None => Ok("no update script is set".to_string()),
     }
 }
 

@@ -195,7 +195,7 @@ impl Tool for Apt {
     }
 
     fn how_to_hold(&self, names: &str) -> String {
-        format!("hold them there: apt-mark hold {names}")
+        format!("hold them on the node: apt-mark hold {names}")
     }
 
     async fn needs_reboot(&self, host: &Host) -> Result<bool> {
@@ -262,7 +262,7 @@ fn not_fetched(url: &str, output: &Output) -> Failure {
     let class = if absent.is_some() { Class::Final } else { Class::Transient };
 
     let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
-    let status = absent.map(|status| format!(": the server answers with status {status}"));
+    let status = absent.map(|status| format!(": HTTP status {status}"));
     let why = status.or(why.map(|known| format!(": {}", known.message))).unwrap_or_default();
     Failure { class, message: format!("cannot read {url}{why}"), ..said }
 }

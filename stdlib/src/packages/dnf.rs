@@ -207,7 +207,7 @@ impl Tool for Dnf {
     }
 
     fn how_to_hold(&self, names: &str) -> String {
-        format!("exclude them in the file of their repository there: exclude={names}")
+        format!("exclude them in their .repo file on the node: exclude={names}")
     }
 
     async fn needs_reboot(&self, host: &Host) -> Result<bool> {
@@ -224,7 +224,7 @@ impl Tool for Dnf {
             1 if output.stdout.contains("Reboot is required") => Ok(true),
             _ => {
                 let failure = failure::classify("needs-restarting -r", &output);
-                let hint = "install dnf-utils on the node (with dnf5: dnf5-plugins), or say `always=true`";
+                let hint = "install dnf-utils on the node (dnf5-plugins for dnf5), or set `always=true`";
                 Err(if failure.hint.is_empty() { failure.with_hint(hint) } else { failure })
             }
         }

@@ -110,7 +110,7 @@ impl Downloaded {
             code => {
                 let cause = failure::printable(output.stderr.lines().last().unwrap_or_default());
                 Answer::Unasked(format!(
-                    "kup relies on its tables, because {} cannot run the new {}: exit code {code}: {cause}",
+                    "kup falls back to its data tables, because {} cannot run the new {}: exit code {code}: {cause}",
                     host.name, self.name
                 ))
             }

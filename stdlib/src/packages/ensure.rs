@@ -74,8 +74,7 @@ impl Action for EnsurePackages {
             }
             let (before, _) = states(EnsurePackagesArgs::of(cx)?.installed);
             let text = format!("{} is still {before} on {}", open.join(", "), host.name);
-            Err(Failure::last(text)
-                .with_hint("write the name of the package itself, and not a name that it provides"))
+            Err(Failure::last(text).with_hint("use the real package name, not a virtual package"))
         })
         .await
     }
@@ -90,7 +89,7 @@ impl Action for EnsurePackages {
             }
             let text = format!("{} no longer has {}", host.name, list(cx, "before"));
             return Err(Failure::last(text)
-                .with_hint("it had the packages from before the run: restore them yourself"));
+                .with_hint("it listed the packages from before the run: restore them manually"));
         };
         let now = format(&packages).all_installed(&host).await?;
         let after = read_list(cx, &host, "after").await?.unwrap_or_else(|| now.clone());
@@ -155,15 +154,16 @@ pub(super) fn names(wanted: &EnsurePackagesArgs) -> Result<Vec<String>> {
         let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "._+-".contains(c));
         if !is_name {
-            let hint = "write each name in its own quotes, and without a version: `ensure packages \"jq\", \"socat\"`";
-            return Err(Failure::last(format!("`{name}` is not the name of a package"))
+            let hint = "quote each name separately, without a version: `ensure packages \"jq\", \"socat\"`";
+            return Err(Failure::last(format!("`{name}` is not a valid package name"))
                 .with_hint(hint)
                 .for_certain());
         }
         if KUBERNETES.contains(&name.as_str()) || is_rancher(name) {
-            let text = format!("{name} is a part of Kubernetes, whose versions the laws must judge");
+            let text =
+                format!("{name} is a Kubernetes component, so version changes must pass kup's safety rules");
             return Err(Failure::last(text)
-                .with_hint("`kup doc std/kubeadm` has the verbs for it")
+                .with_hint("use the verbs in `kup doc std/kubeadm`")
                 .for_certain());
         }
     }

@@ -60,17 +60,16 @@ fn given(cx: &Context) -> Result<Option<String>> {
     let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
     // The node keeps the address, and later runs print it.
     if runtime::address::Address(&address).has_login() {
-        let hint = "write the login into the files .curlrc of root and of your ssh user on each node, or use a folder there";
-        return Err(Failure::last("the address of the mirror contains a login").with_hint(hint));
+        let hint = "put the credentials in the .curlrc of root and of your SSH user on each node, or use a directory on the nodes";
+        return Err(Failure::last("the mirror URL contains credentials").with_hint(hint));
     }
     let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
     if is_url && Project::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
         return Ok(Some(address.trim_end_matches('/').to_string()));
     }
-    let hint = "this cluster has no packages of Kubernetes: write the part before /v1.34.2/bin/linux, such as \
-                https://mirror.example/release, or a folder on each node";
-    Err(Failure::last(format!("`{base}` is not the address of a mirror of the Kubernetes releases"))
-        .with_hint(hint))
+    let hint = "this cluster was not installed from packages: use the part before /v1.34.2/bin/linux, such \
+        as https://mirror.example/release, or a directory on each node";
+    Err(Failure::last(format!("`{base}` is not a valid mirror URL for Kubernetes binaries")).with_hint(hint))
 }
 
 /// Returns the address that a host has stored.
@@ -145,7 +144,7 @@ async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
 
 /// Checks that a host can download what it lacks, for `check packages`.
 pub(crate) async fn check(cx: &Context, host: &Host) -> Result<()> {
-    let hint = "name another version, or a mirror or a folder on each node: `--set mirror=ADDRESS`";
+    let hint = "choose another version, or use a mirror or a directory on each node: `--set mirror=ADDRESS`";
     for binary in missing(cx, host).await? {
         unowned(host, &binary.path).await?;
         for address in [&binary.address, &binary.hashes] {
@@ -166,7 +165,7 @@ impl Action for SetSource {
         let now = stored.clone().unwrap_or_else(|| RELEASES.to_string());
         Ok(match given(cx)?.filter(|given| *given != now) {
             Some(given) => needs_with(now, given, stored.map_or(Value::None, Value::Text)),
-            None => done(format!("{} gets its programs from {now}", host.name)),
+            None => done(format!("{} downloads its binaries from {now}", host.name)),
         })
     }
 
@@ -193,7 +192,7 @@ impl Action for DownloadFiles {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
         Ok(match missing(cx, &host).await?.is_empty() {
-            true => done(format!("{} has the programs of {version}", host.name)),
+            true => done(format!("{} already has the {version} binaries", host.name)),
             false => needs("", version.to_string()),
         })
     }

@@ -246,8 +246,8 @@ fn no_longer_offered(packages: &Packages<'_>, old: &[Package]) -> Failure {
     let listed: Vec<String> =
         old.iter().map(|package| format!("{} {}", package.name, package.version)).collect();
 
-    Failure::last(format!("no repository of {node} has {}", listed.join(", "))).with_hint(format!(
-        "add a repository with this version to {node}, or install its file there; then repeat the rollback"
+    Failure::last(format!("no repository on {node} has {}", listed.join(", "))).with_hint(format!(
+        "add a repository with this version to {node}, or install the package file there; then retry the rollback"
     ))
 }
 
@@ -277,8 +277,9 @@ async fn ended(
     let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
     let installed = packages.installed(&names).await?;
     if !exact.iter().all(|package| installed.iter().any(|other| other.is_same(package))) {
-        let text = format!("the packages were installed, but {} has others", packages.host.name);
-        return Err(Failure::last(text).with_hint("something else installs packages on this node"));
+        let text =
+            format!("the packages were installed, but {} now has different versions", packages.host.name);
+        return Err(Failure::last(text).with_hint("another process is installing packages on this node"));
     }
     Ok(Progress::Done(text_fields(to_versions(exact))))
 }

@@ -109,8 +109,8 @@ impl<'a> Packages<'a> {
         if let Some(manager) = ids.flat_map(|value| value.trim_matches('"').split(' ')).find_map(manager_of) {
             return Ok(Packages::with(host, manager));
         }
-        Err(Failure::last(format!("kup does not know the package manager of {}", host.name))
-            .with_hint("kup knows apt, dnf and zypper; use `run command` for others"))
+        Err(Failure::last(format!("cannot detect the package manager on {}", host.name))
+            .with_hint("kup supports apt, dnf and zypper; use `run command` for others"))
     }
 
     fn with(host: &'a Host, manager: PackageManager) -> Packages<'a> {
@@ -236,7 +236,7 @@ impl<'a> Packages<'a> {
     pub(crate) fn lacks(&self, names: &[String], version: &Version) -> Failure {
         let host = &self.host.name;
         let names = names.join(", ");
-        Failure::last(format!("the repository of {host} does not have {names} {version}"))
+        Failure::last(format!("the repository on {host} does not have {names} {version}"))
     }
 
     /// Updates the index of the project's repository. Without such a repository, it updates all of them.
@@ -364,8 +364,9 @@ pub async fn unowned(host: &Host, path: &str) -> Result<()> {
     let text = format!(
         "{path} on {name} belongs to the package {package}, whose next update would undo the upgrade"
     );
-    Err(Failure::last(text)
-        .with_hint("upgrade this cluster by its packages; kup replaces only binaries that no package owns"))
+    Err(Failure::last(text).with_hint(
+        "upgrade this cluster through its packages; kup replaces only binaries that no package owns",
+    ))
 }
 
 /// Runs a command that reads. It may fail with one of the `expected` messages.
@@ -428,7 +429,7 @@ pub(crate) fn checked_name(name: &str) -> Result<String> {
     if KUBERNETES.contains(&name) {
         return Ok(name.to_string());
     }
-    Err(Failure::last(format!("`{name}` is not a package of Kubernetes")))
+    Err(Failure::last(format!("`{name}` is not a Kubernetes package")))
 }
 
 /// Returns the numbers in a package version, for comparisons.

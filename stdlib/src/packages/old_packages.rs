@@ -21,11 +21,11 @@ pub(crate) async fn keep(cx: &Context, packages: &Packages<'_>, old: &[Package])
 
     let listed: Vec<String> = missing.iter().map(|one| format!("{} {}", one.name, one.version)).collect();
     let text =
-        format!("kup could not go back to {}, because no repository and no cache has it", listed.join(", "));
+        format!("kup could not roll back to {}, which is in no repository or cache", listed.join(", "));
     let cache = packages.tool.conventions().caches[0];
     let finding = NO_OLD_PACKAGE
         .on(node, text)
-        .with_hint(format!("add this version to a repository, or copy the file of the package to {cache}"));
+        .with_hint(format!("add this version to a repository, or copy the package file to {cache}"));
     if cx.accepted.contains(&finding.name()) { Ok(()) } else { Err(Failure::of(vec![finding])) }
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
     // If one file is missing, an undo downloads all packages.
     if downloaded.is_ok() && offers_all(&source, old).await? {
         for package in &missing {
-            tracing::warn!("{} does not keep the file of {}", packages.host.name, package.name);
+            tracing::warn!("{} does not cache the {} package", packages.host.name, package.name);
         }
         return Ok(Vec::new());
     }
@@ -98,7 +98,7 @@ async fn copy(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> 
     }
 
     let output = packages.host.run(Command::change(argv)).await?;
-    failure::expect_work("the copy of the installed packages", &output)?;
+    failure::expect_work("the backup of the installed packages", &output)?;
     let is_missing = |package: &&Package| output.stdout.lines().any(|name| name == package.name);
     Ok(old.iter().filter(is_missing).cloned().collect())
 }

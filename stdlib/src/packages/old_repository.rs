@@ -51,8 +51,8 @@ pub(crate) async fn read(host: &Host, project: Project, state: &Value) -> Result
     if minors(&now) == old {
         return Ok(now);
     }
-    Err(Failure::last(format!("{} no longer has {copy}, the copy of its old repository file", host.name))
-        .with_hint(format!("change the address in {path} to {old} yourself")))
+    Err(Failure::last(format!("{} no longer has {copy}, the backup of its old repository file", host.name))
+        .with_hint(format!("manually change the URL in {path} to {old}")))
 }
 
 async fn current(host: &Host, project: Project, state: &Value) -> Result<Repository> {
@@ -64,5 +64,5 @@ async fn current(host: &Host, project: Project, state: &Value) -> Result<Reposit
 
 fn field<'v>(state: &'v Value, name: &str) -> Result<&'v str> {
     let text = state.get(name).and_then(Value::as_text);
-    text.ok_or_else(|| Failure::last("the journal does not have the old repository file"))
+    text.ok_or_else(|| Failure::last("the journal does not record the old repository file"))
 }

@@ -12,7 +12,7 @@ const ERRORS: [&str; 7] =
 const ADVICE: [(&str, &str); 3] = [
     ("key-expired", "get the new key from its vendor"),
     ("key-missing", "get the key from its vendor"),
-    ("repository-gone", "correct its address"),
+    ("repository-gone", "fix its URL"),
 ];
 
 /// Names the repository in a failure, unless it can be that of the project. `said` is the output of the command.
@@ -23,9 +23,9 @@ pub(super) fn explain(project: Project, failure: Failure, said: &str) -> Failure
     let Some((_, advice)) = ADVICE.iter().find(|(name, _)| *name == known.name) else { return failure };
 
     let place = failure::printable(place);
-    let message = format!("{}: {place}, which is not the repository of {}", failure.message, project.name());
+    let message = format!("{}: {place}, which is not the {} repository", failure.message, project.name());
     let hint = format!(
-        "{advice}, or turn this repository off in /etc/apt/sources.list.d, /etc/yum.repos.d or /etc/zypp/repos.d"
+        "{advice}, or disable this repository in /etc/apt/sources.list.d, /etc/yum.repos.d or /etc/zypp/repos.d"
     );
     Failure { message, ..failure }.with_hint(hint)
 }

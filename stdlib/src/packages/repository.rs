@@ -35,21 +35,21 @@ impl Repository {
 
         let (problem, hint) = match files.into_iter().find(|file| !file.used().is_empty()) {
             Some(_) if used.len() > 1 => (
-                format!("names {} package repositories of {project}, in {}", used.len(), used.join(" and ")),
-                "keep one of them and remove the others: kup points it at each minor in its turn".to_string(),
+                format!("has {} {project} package repositories, in {}", used.len(), used.join(" and ")),
+                "keep only one: kup points it to each minor version in turn".to_string(),
             ),
             Some(file) if file.address().is_some() => return Ok(Ok(file)),
             Some(file) => (
-                format!("has no minor release in the address in {}", file.path),
-                format!("add a repository with this version, or use an address such as {example}"),
+                format!("has no minor version in the repository URL in {}", file.path),
+                format!("add a repository with this version, or use a URL such as {example}"),
             ),
             None if off.is_empty() => (
-                format!("has no package repository of {project} with a minor release in its address"),
-                format!("add a repository with this version, or use an address such as {example}: {page}"),
+                format!("has no {project} package repository with a minor version in its URL"),
+                format!("add a repository with this version, or use a URL such as {example}: {page}"),
             ),
             None => (
-                format!("has the package repository of {project} switched off, in {}", off.join(" and ")),
-                "switch it on there; an upgrade of the operating system may have switched it off".to_string(),
+                format!("has its {project} package repository disabled, in {}", off.join(" and ")),
+                "enable it; an OS upgrade may have disabled it".to_string(),
             ),
         };
         Ok(Err(Failure::last(format!("{name} {problem}")).with_hint(hint)))

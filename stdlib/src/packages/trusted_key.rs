@@ -69,7 +69,7 @@ impl<'a> TrustedKey<'a> {
     pub(crate) fn place(&self) -> &str {
         match self.store {
             Store::File(path) => path,
-            Store::Rpm(_) => "the database of rpm",
+            Store::Rpm(_) => "the rpm database",
         }
     }
 
@@ -133,8 +133,8 @@ impl<'a> TrustedKey<'a> {
         }
         let url = &new.url;
         if end_of(&new.keyring) <= now {
-            return Err(Failure::last(format!("the key at {url} has expired, too"))
-                .with_hint("a newer minor release, or the origin of the mirror, may have a valid one"));
+            return Err(Failure::last(format!("the key at {url} has also expired"))
+                .with_hint("a newer minor version or the mirror's upstream may have a valid key"));
         }
         if !url.starts_with("https://") && !is_known {
             let place = self.place();
@@ -166,7 +166,7 @@ impl<'a> TrustedKey<'a> {
         let content = content.map_err(|said| Failure { message: format!("cannot read {url}"), ..said })?;
         let Some(keyring) = Keyring::read(&content) else {
             return Err(Failure::last(format!("there is no key at {url}"))
-                .with_hint("look at that address, or copy the key to the node yourself"));
+                .with_hint("check the URL, or copy the key to the node yourself"));
         };
         Ok(Download { url, content, keyring })
     }

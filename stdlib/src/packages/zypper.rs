@@ -160,7 +160,7 @@ impl Tool for Zypper {
         let needed = elements(&said, "solvable").filter_map(package).find(|one| except.contains(&one.name));
         if let Some(Package { name, version }) = needed {
             let text = format!("another update on {} needs {name} {version}", packages.host.name);
-            let hint = format!("upgrade {name} first, or lock it there: zypper addlock {name}");
+            let hint = format!("upgrade {name} first, or lock it on the node: zypper addlock {name}");
             return Err(Failure::last(text).with_hint(hint));
         }
         Ok(change(packages, "--no-refresh update", &names))
@@ -185,7 +185,7 @@ impl Tool for Zypper {
     }
 
     fn how_to_hold(&self, names: &str) -> String {
-        format!("lock them there: zypper addlock {names}")
+        format!("lock them on the node: zypper addlock {names}")
     }
 
     async fn needs_reboot(&self, host: &Host) -> Result<bool> {
@@ -293,10 +293,11 @@ async fn expect_plain_locks(packages: &Packages<'_>, names: &[String]) -> Result
     for name in names {
         if let Some(lock) = locks.iter().find(|lock| lock.is_fixed_for(name)) {
             let pattern = failure::printable(&lock.pattern);
-            let text =
-                format!("the lock `{pattern}` keeps {name}, and kup releases only locks with a plain name");
+            let text = format!(
+                "the lock `{pattern}` covers {name}, but kup can only lift locks on a plain package name"
+            );
             let hint = format!(
-                "see `zypper locks` there, remove this lock with `zypper removelock NUMBER`, and run `zypper addlock {}`",
+                "find the lock with `zypper locks`, remove it with `zypper removelock NUMBER`, and run `zypper addlock {}`",
                 names.join(" ")
             );
             return Err(Failure::last(text).with_hint(hint));

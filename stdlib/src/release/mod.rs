@@ -111,7 +111,7 @@ impl Table {
             Some(planned) => (planned, "was planned for"),
             None => (last.released?.checked_add(RELEASE_CYCLE).ok()?, "was due around"),
         };
-        (day < today).then(|| format!("{next} {verb} {day}, but kup's tables do not have this release"))
+        (day < today).then(|| format!("{next} {verb} {day}, but kup's data tables do not list it"))
     }
 
     /// Returns the versions at which a cluster can stop during an upgrade.
@@ -183,11 +183,12 @@ impl Dated {
     /// Returns a note if the target is newer than the table, or was not released yet. The table may then be incomplete.
     pub(crate) fn note(&self, what: &str, to: Minor) -> Option<String> {
         if to > self.newest {
-            return Some(format!("kup's table of {what} ends before {to} ({})", self.known_until));
+            return Some(format!("kup's data table of {what} does not cover {to} ({})", self.known_until));
         }
         let is_candidate = RELEASES.of(to)?.candidate.is_some();
-        is_candidate
-            .then(|| format!("kup's table of {what} knows only pre-releases of {to}, and may be incomplete"))
+        is_candidate.then(|| {
+            format!("kup's data table of {what} covers only pre-releases of {to}, and may be incomplete")
+        })
     }
 }
 

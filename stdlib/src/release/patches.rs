@@ -64,17 +64,17 @@ impl Patches {
                 left_out.push(format!("{version} {why}"));
             } else if is_young {
                 let days = age.as_secs().div_ceil(DAY);
-                left_out.push(format!("{version} of {released} is younger than {days}d"));
+                left_out.push(format!("{version} ({released}) is less than {days}d old"));
             } else {
-                left_out.insert(0, format!("the newest good patch of {minor}, released on {released}"));
+                left_out.insert(0, format!("the latest usable {minor} patch, released on {released}"));
                 let reason = left_out.join("; ");
                 let warning = self.warning(minor, today);
                 return Ok(Choice { version: version.clone(), released: *released, reason, warning });
             }
         }
         Err(match left_out.is_empty() {
-            true => format!("kup's table of patches ({}) has no release of {minor}", self.known_until),
-            false => format!("{minor} has no good patch: {}", left_out.join("; ")),
+            true => format!("kup's patch table ({}) lists no {minor} release", self.known_until),
+            false => format!("{minor} has no usable patch: {}", left_out.join("; ")),
         })
     }
 
@@ -83,7 +83,7 @@ impl Patches {
     pub fn why_bad(&self, version: &Version) -> Option<String> {
         let is_marked = self.bad.contains(version) || self.bad.contains(&version.release());
         let marked = is_marked.then(|| "is marked as bad".to_string());
-        marked.or_else(|| why_refused(version).map(|what| format!("is known as bad ({what})")))
+        marked.or_else(|| why_refused(version).map(|what| format!("has a known issue ({what})")))
     }
 
     /// Returns the releases of a minor, the oldest first.
@@ -94,16 +94,19 @@ impl Patches {
     fn warning(&self, minor: Minor, today: Date) -> Option<String> {
         let until = self.known_until;
         if let Some(eol) = RELEASES.of(minor).and_then(|release| release.eol).filter(|eol| *eol < until) {
-            return Some(format!("{minor} gets no more patches: its support ended on {eol}"));
+            return Some(format!("{minor} reached end of life on {eol} and receives no more patches"));
         }
         self.is_old(today)
-            .then(|| format!("kup's table of patches is from {until}, so {minor} may have a newer patch"))
+            .then(|| format!("kup's patch table is from {until}, so {minor} may have a newer patch"))
     }
 
     /// Returns why there are probably patches that this table does not have.
     pub(super) fn missing_patches(&self, today: Date) -> Option<String> {
         self.is_old(today).then(|| {
-            format!("kup's table of patches is from {}, and new ones appear every month", self.known_until)
+            format!(
+                "kup's patch table is from {}, and new patches are released every month",
+                self.known_until
+            )
         })
     }
 

@@ -67,7 +67,7 @@ pub(crate) fn gates_in(configuration: &Json) -> impl Iterator<Item = (&str, bool
 pub(crate) fn of_kubeadm(cluster: &Json, to: Minor) -> Vec<String> {
     let rows = TABLE.gates.iter().filter(|row| row.component.as_deref() == Some("kubeadm"));
     let used: Vec<&str> = gates_in(cluster).map(|(name, _)| name).collect();
-    gone(rows, &used, "the ClusterConfiguration: kubeadm has the feature gate", to)
+    gone(rows, &used, "the ClusterConfiguration sets the kubeadm feature gate", to)
 }
 
 /// Returns the flags, feature gates and admission plugins of a component that the target does not accept. `kubeadms` means
@@ -79,7 +79,7 @@ pub fn of_component(component: &str, flags: &Flags, kubeadms: bool, to: Minor) -
     found.extend(gates.into_iter().filter_map(|(name, value)| gate(component, name, value, to)));
     let lists = ["enable-admission-plugins", "disable-admission-plugins"].map(|name| flags.get(name));
     let plugins: Vec<&str> = lists.into_iter().flatten().flat_map(|list| flags::listed(list)).collect();
-    found.extend(gone(&TABLE.plugin, &plugins, &format!("{component} has the admission plugin"), to));
+    found.extend(gone(&TABLE.plugin, &plugins, &format!("{component} uses the admission plugin"), to));
     found
 }
 
@@ -103,7 +103,7 @@ pub(crate) fn of_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor
     let known = TABLE.flag.iter().filter(|flag| flag.component == component && flag.removed <= to);
     for flag in known.filter(|flag| !(kubeadms && flag.kubeadm_takes_out)) {
         for name in flag.names.iter().filter(|name| flags.contains_key(*name)) {
-            found.push(format!("{component} has --{name}, which is gone since {}", flag.removed));
+            found.push(format!("{component} uses --{name}, which was removed in {}", flag.removed));
         }
     }
     found
@@ -119,7 +119,7 @@ pub(crate) fn gone<'t>(
     let rows = rows.into_iter().filter(|row| row.removed <= to);
     let names = rows.flat_map(|row| row.names.iter().map(move |name| (name, row)));
     let names = names.filter(|(name, _)| used.contains(&name.as_str()));
-    names.map(|(name, row)| format!("{start} {name}, which is gone since {}", row.removed)).collect()
+    names.map(|(name, row)| format!("{start} {name}, which was removed in {}", row.removed)).collect()
 }
 
 /// Returns a sentence if the target has removed a feature gate, or has locked it to the other value.
@@ -127,11 +127,11 @@ pub(crate) fn gate(who: &str, name: &str, value: bool, to: Minor) -> Option<Stri
     let has = |names: &[String]| names.iter().any(|known| known == name);
     let mut shared = TABLE.gates.iter().filter(|gates| gates.component.is_none());
     if let Some(gone) = shared.find(|gates| gates.removed <= to && has(&gates.names)) {
-        return Some(format!("{who} has the feature gate {name}, which is gone since {}", gone.removed));
+        return Some(format!("{who} sets the feature gate {name}, which was removed in {}", gone.removed));
     }
     let is_broken = |lock: &&Locked| lock.since <= to && lock.value != value && has(&lock.names);
     let Locked { since, value: only, .. } = TABLE.locked.iter().find(is_broken)?;
-    Some(format!("{who} has the feature gate {name}={value}, which is locked to {only} since {since}"))
+    Some(format!("{who} sets the feature gate {name}={value}, which is locked to {only} since {since}"))
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use crate::verb::*;
 
 /// Returns the failure for a cluster without the version of an apiserver.
 pub(crate) fn unknown_apiserver() -> Failure {
-    Failure::last("the version of the apiserver is not known")
-        .with_hint("look at the image tag of the pods `kube-apiserver-NODE`")
+    Failure::last("the API server version is unknown")
+        .with_hint("check the image tag of the `kube-apiserver-NODE` pods")
 }
 
 /// Returns the versions of a component by node, without vendor suffixes.

@@ -39,7 +39,7 @@ static ALL: &[&dyn AnyTable] = &[
     &release::patches::TABLE,
 ];
 
-const EXAMPLES: &str = "`kup tables --write DIR` writes the built-in tables, as examples";
+const EXAMPLES: &str = "`kup tables --write DIR` exports the built-in data tables as examples";
 
 static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
 
@@ -81,7 +81,7 @@ impl TableFile {
         let known = keys(&table.built_in().1.parse().unwrap_or_default());
         // The parser would skip a key with a typo, or one that only a newer kup understands.
         if let Some(key) = given.difference(&known).next() {
-            return Err(broken(format!("this version of kup does not know the key `{key}`")));
+            return Err(broken(format!("this kup version does not support the key `{key}`")));
         }
         if let Some(key) = known.difference(&given).find(|key| !key.contains("[]")) {
             return Err(broken(format!("the key `{key}` is missing")));
@@ -99,7 +99,7 @@ impl TableFile {
 /// Names the table with its date and its origin.
 impl std::fmt::Display for TableFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the table `{}` of {} from {}", self.name, self.known_until, self.origin)
+        write!(f, "the table `{}` ({}) from {}", self.name, self.known_until, self.origin)
     }
 }
 
@@ -204,7 +204,7 @@ impl Tables {
     pub fn notes(&self) -> Vec<String> {
         let note = |file: &TableFile| match file.built_in().rows {
             rows if file.rows < rows => format!(
-                "kup uses {file}; it replaces the whole built-in table, and has only {} of {rows} rows",
+                "kup uses {file}; it replaces the whole built-in table, but has only {} of {rows} rows",
                 file.rows
             ),
             _ => format!("kup uses {file}"),
@@ -215,7 +215,7 @@ impl Tables {
 
 fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
     let failed = |path: &Path, e: std::io::Error| {
-        let hint = "check `$KUP_TABLES`, and the files in this folder";
+        let hint = "check `$KUP_TABLES` and the files in that directory";
         Hinted::new(format!("cannot read tables from `{}`: {e}", path.display()), hint)
     };
     let origin = format!("`{}`", shown.display());
@@ -229,7 +229,7 @@ fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
         }
     }
     if files.is_empty() {
-        return Err(Hinted::new(format!("{origin} has no table"), EXAMPLES));
+        return Err(Hinted::new(format!("{origin} contains no data tables"), EXAMPLES));
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)

@@ -17,7 +17,7 @@ pub fn members(inventory: &Inventory) -> Vec<&Node> {
 pub(crate) fn refuse(host: &Host) -> Result<()> {
     let Some(distribution) = host.node.as_deref().and_then(distribution) else { return Ok(()) };
     let name = distribution.name;
-    Err(Failure::last(format!("{} belongs to {name}, and kup can only save its etcd", host.name))
-        .with_hint(format!("save it with the verb `{name} snapshot` of std/{name}"))
+    Err(Failure::last(format!("{} runs {name}, whose embedded etcd kup can only back up", host.name))
+        .with_hint(format!("back it up with `{name} snapshot` from std/{name}"))
         .for_certain())
 }

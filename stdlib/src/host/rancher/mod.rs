@@ -76,8 +76,8 @@ impl Distribution {
             return Ok(version);
         }
         let like = format!("{}{}1", version.release(), self.mark);
-        Err(Failure::last(format!("{version} is not a release of {}", self.name))
-            .with_hint(format!("its versions look like {like}; see its releases for the number")))
+        Err(Failure::last(format!("{version} is not a valid {} version", self.name))
+            .with_hint(format!("versions look like {like}; see the release page for the suffix")))
     }
 
     /// Returns the systemd unit of a node. A server may also run only an etcd member, without the rest of the
@@ -119,7 +119,7 @@ impl Distribution {
         match self.ask_readyz(host, binary).await {
             Ok(output) if output.ok() => None,
             Ok(output) => {
-                let reason = Reason::from(format!("the apiserver of {} is not ready", host.name));
+                let reason = Reason::from(format!("the API server on {} is not ready", host.name));
                 Some(reason.because(failure::tail(&output.stderr).lines().last().unwrap_or_default()))
             }
             Err(_) => Some(host.no_answer()),

@@ -28,14 +28,14 @@ pub(super) async fn ignored(cx: &Context, path: &str) -> Result<Vec<String>> {
 
 /// Returns the document of a kind in a file. Refuses unknown kinds, because they can be typing errors.
 pub(super) async fn read(cx: &Context, path: &str, kind: &ConfigurationKind) -> Result<Option<Json>> {
-    let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
+    let hint = "pass a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
     let mut documents = document::of_file(cx, path).await?.ok_or_else(|| document::missing(path, hint))?;
     documents.retain(|document| !document.is_null());
 
     let is_known = |document: &Json| document["kind"] == CLUSTER.name || document["kind"] == KUBELET.name;
     if !documents.iter().any(is_known) {
-        let text = format!("{path} has neither a ClusterConfiguration nor a KubeletConfiguration");
-        let hint = "begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`";
+        let text = format!("{path} contains neither a ClusterConfiguration nor a KubeletConfiguration");
+        let hint = "start the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`";
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
 
@@ -45,14 +45,14 @@ pub(super) async fn read(cx: &Context, path: &str, kind: &ConfigurationKind) -> 
             continue;
         }
         if !is_known(document) {
-            let text = format!("{path} has a document that kup does not apply: {name}");
+            let text = format!("{path} contains an unsupported document: {name}");
             let hint =
-                "remove it, or correct its `kind`: kup applies ClusterConfiguration and KubeletConfiguration";
+                "remove it, or fix its `kind`: kup supports ClusterConfiguration and KubeletConfiguration";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
         if documents[..index].iter().any(|earlier| earlier["kind"] == name) {
-            let text = format!("{path} has more than one {name}");
-            return Err(Failure::last(text).with_hint("put these changes into one document").for_certain());
+            let text = format!("{path} contains more than one {name}");
+            return Err(Failure::last(text).with_hint("merge them into one document").for_certain());
         }
     }
 
@@ -86,10 +86,10 @@ pub(super) fn check_flags(path: &str, stored: &Json, changes: &Json) -> Result<(
         for (name, value) in flags {
             let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
             if !value.is_null() && (name.starts_with('-') || !is_plain) {
-                return Err(refuse(format!("has `{name}`, which is not the name of a flag")));
+                return Err(refuse(format!("contains `{name}`, which is not a valid flag name")));
             }
             if value.as_str().is_some_and(|text| text.starts_with(['“', '”', '„', '‘', '’'])) {
-                return Err(refuse(format!("has typographic quotes in the value of `{name}`")));
+                return Err(refuse(format!("has curly quotes in the value of `{name}`")));
             }
         }
     }

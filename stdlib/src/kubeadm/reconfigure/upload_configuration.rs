@@ -14,10 +14,10 @@ const CLUSTER_MAY: [&str; 6] =
 
 /// Exceptions from these fields: names in certificates, which need new certificates, and the data folder.
 const CLUSTER_MAY_NOT: [(&str, &str); 4] = [
-    ("apiServer.certSANs", "create the apiserver's certificate again: `kubeadm init phase certs apiserver`"),
-    ("etcd.local.serverCertSANs", "create etcd's certificate again: `kubeadm init phase certs etcd-server`"),
-    ("etcd.local.peerCertSANs", "create etcd's certificate again: `kubeadm init phase certs etcd-peer`"),
-    ("etcd.local.dataDir", "stop the member and move its data first"),
+    ("apiServer.certSANs", "regenerate the API server certificate: `kubeadm init phase certs apiserver`"),
+    ("etcd.local.serverCertSANs", "regenerate the etcd certificate: `kubeadm init phase certs etcd-server`"),
+    ("etcd.local.peerCertSANs", "regenerate the etcd certificate: `kubeadm init phase certs etcd-peer`"),
+    ("etcd.local.dataDir", "stop the etcd member and move its data first"),
 ];
 
 /// The fields of a KubeletConfiguration that need more than a restart of the kubelet.
@@ -26,7 +26,7 @@ const KUBELET_MAY_NOT: [(&str, &str); 2] = [
         "cgroupDriver",
         "change the container runtime as well: https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/configure-cgroup-driver/",
     ),
-    ("staticPodPath", "move the control plane's manifests as well"),
+    ("staticPodPath", "move the control plane manifests as well"),
 ];
 
 /// Implements both verbs. The field is the configuration to change.
@@ -39,7 +39,7 @@ impl Action for Upload {
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
         let Some(wanted) = validated(cx, kind, &kept).await? else {
-            return Ok(done(format!("the file has no {}", kind.name)));
+            return Ok(done(format!("the file contains no {}", kind.name)));
         };
         let paths = differences(&kept.value, &wanted);
         if paths.is_empty() {
@@ -48,7 +48,7 @@ impl Action for Upload {
 
         let mut changes = change_file::describe(&kept.value, &wanted);
         if changes.is_empty() {
-            changes.push(format!("write {} in another order or form", paths.join(", ")));
+            changes.push(format!("reorder or reformat {}", paths.join(", ")));
         }
 
         let reflected = kept.annotation.map(|annotation| ("reflected", annotation));
@@ -104,8 +104,9 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
     let keep = args::is(cx, "omitted", "keep");
     let change_file::Merged { value: wanted, omitted } = change_file::merged(&kept.value, &changes, keep);
     if let Some(text) = kept.version().and_then(|now| removed_flags::of_kubeadm(&wanted, now.minor()).pop()) {
-        let hint =
-            format!("set it to `null` under `featureGates` in {path}: kubeadm writes no static pod with it");
+        let hint = format!(
+            "set it to `null` under `featureGates` in {path}: kubeadm cannot generate static pods with it"
+        );
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
 
@@ -139,7 +140,7 @@ async fn validated(
 
 /// Returns the failure for entries that the file leaves out, if no setting says what happens to them.
 fn undecided(cx: &Context, kind: &ConfigurationKind, path: &str, omitted: &[String]) -> Failure {
-    let text = format!("{path} leaves out entries that the {} has: {}", kind.name, omitted.join(", "));
+    let text = format!("{path} omits entries of the current {}: {}", kind.name, omitted.join(", "));
 
     // A plan of kup 0.4.0 or older has no such argument. It has not shown these entries, so nobody has agreed to their loss.
     let hint = match cx.args.get("omitted") {
@@ -149,7 +150,7 @@ fn undecided(cx: &Context, kind: &ConfigurationKind, path: &str, omitted: &[Stri
             ", or remove them with `--set omitted=remove`",
         ),
         None => {
-            "add them to the file. An older kup has planned this run; a new run can also keep or remove them"
+            "add them to the file. An older kup version planned this run; a new run can also keep or remove them"
                 .into()
         }
     };
@@ -173,7 +174,7 @@ fn refuse_fields(kind: &ConfigurationKind, paths: &[String]) -> Result<()> {
             _ => hints.push(hint.to_string()),
         }
     }
-    let text = format!("{} of the {} cannot be changed like this", names.join(", "), kind.name);
+    let text = format!("{} in the {} cannot be changed this way", names.join(", "), kind.name);
     Err(Failure::last(text).with_hint(hints.join("; ")).for_certain())
 }
 
@@ -186,9 +187,9 @@ fn refusal(kind: &ConfigurationKind, path: &str) -> Option<&'static str> {
     }
     match path {
         "apiVersion" | "kind" => {
-            Some("use the apiVersion that the cluster has: kubeadm converts it at the next upgrade")
+            Some("use the cluster's current apiVersion: kubeadm converts it during the next upgrade")
         }
-        "kubernetesVersion" => Some("that is an upgrade: std/kubeadm-minor or std/kubeadm-patch"),
+        "kubernetesVersion" => Some("to upgrade, use std/kubeadm-minor or std/kubeadm-patch"),
         _ if is_cluster && !CLUSTER_MAY.iter().any(|one| path.starts_with(one)) => Some(
             "this file can set flags, volumes, images and feature gates: apiServer, controllerManager, scheduler, etcd.local, featureGates, imageRepository",
         ),

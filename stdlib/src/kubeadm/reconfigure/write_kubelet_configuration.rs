@@ -9,7 +9,7 @@ use crate::verb::*;
 
 /// Reads this file. Fails if the node does not have it.
 pub(crate) async fn current(host: &Host) -> Result<String> {
-    let hint = "its kubelet was not set up by kubeadm; keep the node out of this step";
+    let hint = "kubeadm did not set up this kubelet; exclude the node from this step";
     let missing = || Failure::last(format!("{} has no {CONFIG}", host.name)).with_hint(hint);
     host.read(CONFIG).await?.ok_or_else(missing)
 }
@@ -28,7 +28,7 @@ impl Action for WriteKubeletConfiguration {
         }
         let mark = mark.map(|mark| ("mark", mark));
         let before = text_fields([("text", current(&host).await?)].into_iter().chain(mark));
-        Ok(needs_with("", "as the configuration says", before))
+        Ok(needs_with("", "the cluster's configuration", before))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {

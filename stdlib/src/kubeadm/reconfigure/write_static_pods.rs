@@ -71,7 +71,7 @@ impl Action for WriteStaticPods {
         let host = Host::of(cx)?;
         let Handle { at, was, since } = handle::read(handle)?;
         let (Some(&(name, _)), Some(was)) = (COMPONENTS.get(at), was) else {
-            return Err(Failure::last("the handle of `write static pods` is not one of kup's"));
+            return Err(Failure::last("the saved state of `write static pods` is invalid"));
         };
 
         let is_new = |pod: &Component| was.is_empty() || pod.hash != was;
@@ -84,9 +84,9 @@ impl Action for WriteStaticPods {
                 ended => ended,
             },
             Some(_) if manifest::is_overdue(cx, &host, name, Duration::from_secs(since)).await => {
-                let text = format!("{name} of {} does not start with the new configuration", host.name);
+                let text = format!("{name} on {} does not start with the new configuration", host.name);
                 let hint = format!(
-                    "see `crictl ps -a --name {name}` and `crictl logs` there: a flag that it does not know?"
+                    "check `crictl ps -a --name {name}` and `crictl logs` on that node for an unknown flag"
                 );
                 Err(manifest::overdue(cx, &host, name, Failure::last(text).with_hint(hint)).await)
             }
@@ -149,7 +149,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress> {
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
     let handle = handle::write(&Handle { at, was: Some(was), since: now(cx) });
-    Ok(warnings::add(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL), warned))
+    Ok(warnings::add(pending(&handle, format!("waiting for {name} on {}", host.name), POLL_INTERVAL), warned))
 }
 
 /// Writes the file that each `kubeadm init phase` needs on a control plane node, and returns its path.
@@ -185,8 +185,8 @@ pub(crate) async fn api_endpoint(host: &Host) -> Result<SocketAddr> {
     let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
     let flags = settings::flags_of(SERVER, &pod);
     let Some(address) = flags.get("advertise-address").and_then(|address| address.parse().ok()) else {
-        let text = format!("the apiserver's manifest on {} has no --advertise-address", host.name);
-        let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
+        let text = format!("the kube-apiserver manifest on {} has no --advertise-address", host.name);
+        let hint = "kubeadm did not generate this manifest; add the flag with the node's IP address";
         return Err(Failure::last(text).with_hint(hint));
     };
     Ok(SocketAddr::new(address, component::server_port(&flags)))

@@ -24,7 +24,7 @@ impl Action for EtcdRemoveMember {
             // etcdctl expects the member ID in hexadecimal.
             etcd.change("etcdctl", &["member", "remove", &format!("{id:x}")]).await?;
         }
-        Ok(Progress::Done(Value::Text(format!("{node} is not a member of etcd"))))
+        Ok(Progress::Done(Value::Text(format!("{node} is no longer an etcd member"))))
     }
 }
 
@@ -35,8 +35,8 @@ async fn leaving(etcd: &Etcd, node: &str) -> Result<Option<(u64, usize)>> {
     let Some(member) = members.iter().find(|member| member.name == node) else { return Ok(None) };
     let left: Vec<&ListedMember> = members.iter().filter(|other| other.id != member.id).collect();
     if left.len() < 2 {
-        let text = format!("etcd has {} members, and needs two without {node}", members.len());
-        let hint = "join another control plane node first; if the quorum is lost, use std/etcd-restore";
+        let text = format!("etcd has {} members, but two must remain after {node} is removed", members.len());
+        let hint = "join another control plane node first; if quorum is lost, use std/etcd-restore";
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
     // A learner has no vote, and a member that was never started has no client URL.
@@ -48,9 +48,9 @@ async fn leaving(etcd: &Etcd, node: &str) -> Result<Option<(u64, usize)>> {
     let quorum = voters / 2 + 1;
     if answer < quorum {
         return Err(Failure::transient(format!(
-            "without {node} etcd would have no quorum: {answer} of {voters} others are well, and {quorum} are needed"
+            "removing {node} would break etcd quorum: {answer} of {voters} other members are healthy, but {quorum} are needed"
         ))
-        .with_hint("repair the others first, or join another control plane; if the quorum is lost, use std/etcd-restore"));
+        .with_hint("fix the other members first, or join another control plane node; if quorum is lost, use std/etcd-restore"));
     }
     Ok(Some((member.id, left.len())))
 }
@@ -61,8 +61,8 @@ fn other(cx: &Context, node: &str) -> Result<Host> {
     // Prefer a node that was Ready when the plan was made.
     let found = others.max_by_key(|other| other.ready || other.outside_cluster);
     found.map(|other| Host::named(cx, other)).ok_or_else(|| {
-        Failure::last(format!("etcd has no member but that of {node}"))
-            .with_hint("the only member cannot be removed: join two other control plane nodes first")
+        Failure::last(format!("{node} is the only etcd member"))
+            .with_hint("the last member cannot be removed: join two more control plane nodes first")
             .for_certain()
     })
 }

@@ -38,15 +38,15 @@ impl Action for JoinNode {
         // The old node still exists, so this is a plan. During a run, a command may already have set up etcd on the new machine.
         if found.is_some() && known.etcd && !known.stacked() {
             return Err(Failure::last(format!(
-                "{} has a member of etcd that kubeadm did not set up, and the new machine would not have one",
+                "{} runs an etcd member that kubeadm did not set up, and the new machine would not run one",
                 host.name
             ))
-            .with_hint("replace the node with the tool that has installed etcd, for example Kubespray")
+            .with_hint("replace the node with the tool that installed etcd, such as Kubespray")
             .for_certain());
         }
         match found {
             Some(node) if has_joined(known, &node) && lost_settings(known, &node).is_none() => {
-                Ok(done(format!("{} is a node", host.name)))
+                Ok(done(format!("{} has already joined", host.name)))
             }
             _ => Ok(needs("", known.role().replace('_', " "))),
         }
@@ -59,8 +59,9 @@ impl Action for JoinNode {
         }
         let node = known(cx, &host)?;
         if host.read(KUBELET).await?.is_some() {
-            let text = format!("{} was set up by kubeadm before, but is not a complete node", host.name);
-            let incomplete = Failure::last(text).with_hint("run `kubeadm reset` there, and resume");
+            let text =
+                format!("{} has kubeadm state from an earlier join, but is not a working node", host.name);
+            let incomplete = Failure::last(text).with_hint("run `kubeadm reset` on it, then resume");
             return joined(cx, &host, node).await?.map(Progress::Done).ok_or(incomplete);
         }
         let config = joining(cx, &host, node).await?;
@@ -86,7 +87,7 @@ async fn ended(cx: &Context, host: &Host, handle: &Value, output: Output) -> Res
     host.change(&["rm", "-f", CONFIG]).await?;
     if !output.ok() {
         return Err(failure::classify_work(WHAT, &output)
-            .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
+            .with_hint(format!("check {}: `kubeadm reset` cleans up an incomplete join", host.name)));
     }
     match joined(cx, host, known(cx, host)?).await {
         Ok(Some(said)) => Ok(warnings::done(cx, said, output)),
@@ -105,7 +106,7 @@ async fn joined(cx: &Context, host: &Host, known: &Node) -> Result<Option<Value>
     let found = api::find_node(&kube, &host.name).await?;
     let Some(node) = found.filter(|node| has_joined(known, node)) else { return Ok(None) };
     if let Some(patch) = lost_settings(known, &node) {
-        let what = format!("give {} its labels and taints", host.name);
+        let what = format!("restore the labels and taints of {}", host.name);
         api::call(&what, api::patch_node(&kube, &host.name, &patch)).await?;
     }
     Ok(Some(Value::Text(format!("{} has joined", host.name))))
@@ -122,16 +123,17 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String> {
     let others =
         cx.inventory.nodes.values().filter(|other| other.apiserver.is_some() && other.name != host.name);
     let Some(other) = others.max_by_key(|other| other.ready) else {
-        let hint = "the only control plane cannot be replaced: std/etcd-backup, then set up another cluster";
-        return Err(Failure::last(format!("there is no control plane but {}", host.name)).with_hint(hint));
+        let hint =
+            "the only control plane node cannot be replaced: run std/etcd-backup, then set up a new cluster";
+        return Err(Failure::last(format!("{} is the only control plane node", host.name)).with_hint(hint));
     };
     let other = Host::named(cx, other);
     let folder = options::patches(cx)?;
     let patches = patches::present(host, folder).await?;
     if let Some(folder) = folder.filter(|_| node.control_plane && patches.is_none()) {
-        let text = format!("{} has no folder {folder}, and kubeadm would stop there", host.name);
+        let text = format!("{} has no directory {folder}, so kubeadm would fail", host.name);
         let hint = format!(
-            "copy it there from {}, or create an empty one if the node needs no patches; then resume the run",
+            "copy it from {}, or create an empty one if the node needs no patches; then resume the run",
             other.name
         );
         return Err(Failure::last(text).with_hint(hint));
@@ -194,8 +196,10 @@ async fn bootstrap_token(host: &Host) -> Result<Json> {
     let [Some(endpoint), Some(token), Some(hash)] =
         ["join", "--token", "--discovery-token-ca-cert-hash"].map(after)
     else {
-        let hint = format!("run it on {} by hand: kubeadm token create --print-join-command", host.name);
-        return Err(Failure::last("`kubeadm token create` names no endpoint, token and hash").with_hint(hint));
+        let hint = format!("try it manually on {}: kubeadm token create --print-join-command", host.name);
+        return Err(
+            Failure::last("`kubeadm token create` did not print an endpoint, token and hash").with_hint(hint)
+        );
     };
     Ok(json!({ "apiServerEndpoint": endpoint, "token": token, "caCertHashes": [hash] }))
 }
@@ -210,7 +214,7 @@ async fn certificate_key(cx: &Context, host: &Host, kept: &StoredConfiguration) 
     let said = said?;
     let is_key = |line: &&str| line.len() == 64 && line.bytes().all(|b| b.is_ascii_hexdigit());
     let key = said.lines().map(str::trim).rfind(is_key).map(str::to_string);
-    key.ok_or_else(|| Failure::last("`kubeadm init phase upload-certs` prints no certificate key"))
+    key.ok_or_else(|| Failure::last("`kubeadm init phase upload-certs` printed no certificate key"))
 }
 
 /// Returns the socket of the old node's container runtime, if the new machine has it too. Without it, kubeadm stops on a

@@ -19,7 +19,7 @@ impl Action for ResetNode {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         if host.read(KUBELET).await?.is_none() {
-            return Ok(done(format!("{} is in no cluster", host.name)));
+            return Ok(done(format!("{} is not part of a cluster", host.name)));
         }
         is_not_the_last(cx, &host.name)?;
         Ok(needs("in the cluster", "reset"))

@@ -26,7 +26,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     distance?;
     let left_out = left_out_nodes(&cluster, &cx.inventory.excluded, &to)?;
-    let text = format!("the control plane can be held at {to} again; etcd stays as it is");
+    let text = format!("the control plane can be downgraded to {to}; etcd is not downgraded");
     Ok(Note::from(text).with_warnings(left_out.into_iter().chain(installer::warnings(&cx.inventory, &to))))
 }
 
@@ -47,15 +47,14 @@ fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Res
         };
         if node.ready {
             let text =
-                format!("{name} is left out, but its kubelet {kubelet} would be newer than the apiservers");
+                format!("{name} is excluded, but its kubelet {kubelet} would be newer than the API servers");
             let others = left_out.iter().filter(|other| *other != name).map(|other| other.to_string());
-            let hint =
-                Advice::new("do not leave it out, or take it back first: ", back(others.collect()), "");
+            let hint = Advice::new("include it, or downgrade it first: ", back(others.collect()), "");
             let never = "Kubernetes does not support it".to_string();
             return Err(Failure::of(vec![Finding { never, ..nameless(text).with_hint(hint) }]));
         }
         warnings.push(format!(
-            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: `{}`",
+            "{name} is down and keeps kubelet {kubelet}. If it comes back, downgrade it immediately: `{}`",
             back(Vec::new()).line("")
         ));
     }
@@ -67,32 +66,34 @@ fn kubelets(cluster: &Inventory, to: &Version) -> Result<String> {
     let versions: Vec<Version> = apiservers(cluster).into_iter().map(|(_, version)| version).collect();
     let (oldest, newest) = versions.iter().min().zip(versions.iter().max()).ok_or_else(unknown_apiserver)?;
     if to > oldest {
-        return Err(Failure::last(format!("{to} is newer than the oldest apiserver, which is {oldest}"))
-            .with_hint("a kubelet is never newer than an apiserver: name an older version"));
+        return Err(Failure::last(format!("{to} is newer than the oldest API server ({oldest})"))
+            .with_hint("a kubelet must not be newer than any API server: choose an older version"));
     }
     let allowed = lag(to.minor());
     if to.major != newest.major || newest.minor - to.minor > allowed {
-        return Err(Failure::last(format!("{to} is too old for the apiservers, which are {newest}"))
-            .with_hint(format!("kubelets may be at most {allowed} minors older")));
+        return Err(Failure::last(format!("{to} is too old for the API servers ({newest})"))
+            .with_hint(format!("kubelets can be at most {allowed} minor versions older")));
     }
-    Ok(format!("kubelets of {to} work with apiservers of {newest}"))
+    Ok(format!("kubelet {to} is compatible with API server {newest}"))
 }
 
 /// Checks that the apiservers go back by one minor release at most.
 fn control_plane(cluster: &Inventory, to: &Version) -> Result<()> {
     for node in cluster.nodes.values() {
         let Some(version) = node.apiserver.as_ref().map(Version::release) else { continue };
-        let runs = format!("the kube-apiserver of {} is {version}", node.name);
+        let runs = format!("kube-apiserver on {} is {version}", node.name);
         if to > &version {
             let playbook = if to.minor() == version.minor() { "kubeadm-patch" } else { "kubeadm-minor" };
             let upgrade = Remedy::run(&format!("std/{playbook}"), &[("target", &to.to_string())]);
-            let hint = Advice::new("this is not a rollback: ", upgrade, "");
+            let hint = Advice::new("this is an upgrade, not a downgrade: ", upgrade, "");
             return Err(Failure::last(format!("{runs}, older than {to}")).with_hint(hint));
         }
         if to.major != version.major || version.minor - to.minor > 1 {
-            let hint = "the older version may not be able to read what is stored now: repair the newer one, or use \
-                        std/etcd-restore";
-            return Err(Failure::last(format!("{runs}, more than one minor above {to}")).with_hint(hint));
+            let hint = "the older version may be unable to read the stored data: fix the current version, \
+                or use std/etcd-restore";
+            return Err(
+                Failure::last(format!("{runs}, more than one minor version ahead of {to}")).with_hint(hint)
+            );
         }
     }
     Ok(())

@@ -33,7 +33,7 @@ impl Action for ReplaceProxyPods {
         let to = args::version(cx, "to")?.release();
         let pods = Pods::read(&api::client(&cx.ports)?).await?;
         Ok(match pods.newer(&to).count() {
-            0 => done(format!("no pod of kube-proxy is newer than {to}")),
+            0 => done(format!("no kube-proxy pod is newer than {to}")),
             newer => needs(count(newer, "newer pod"), to.to_string()),
         })
     }
@@ -43,9 +43,9 @@ impl Action for ReplaceProxyPods {
         let image = api::proxy_image(&api::client(&cx.ports)?).await?.unwrap_or_default();
         if api::tag(&image).and_then(|tag| tag.parse::<Version>().ok()).is_some_and(|tag| tag.release() > to)
         {
-            let text = format!("the DaemonSet kube-proxy still has the image {image}");
+            let text = format!("the kube-proxy DaemonSet still uses the image {image}");
             return Err(Failure::last(text)
-                .with_hint(format!("put `set kube-proxy version to={to}` before this step")));
+                .with_hint(format!("add `set kube-proxy version to={to}` before this step")));
         }
         self.poll(cx, &Value::None).await
     }
@@ -65,7 +65,7 @@ impl Action for ReplaceProxyPods {
                 let hint = format!(
                     "`kubectl -n kube-system get pods --field-selector spec.nodeName={last}` shows its state"
                 );
-                return Err(Failure::last(format!("{last} has no ready kube-proxy {to}")).with_hint(hint));
+                return Err(Failure::last(format!("{last} has no Ready kube-proxy {to} pod")).with_hint(hint));
             }
             last
         } else if let Some(next) = pods.newer(&to).next() {

@@ -28,7 +28,7 @@ impl Action for RestoreKubeletConfiguration {
         let replaced = host.read(&aside(cx)).await?;
         let now = current(&host).await?;
         if replaced.as_ref().is_some_and(|replaced| *replaced != now) {
-            return Ok(done("it is back"));
+            return Ok(done("already restored"));
         }
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
         let upgrade = Upgrade::find(&host, &to).await?;
@@ -43,9 +43,9 @@ impl Action for RestoreKubeletConfiguration {
             None => backup(&host, &now).await?.is_some(),
         };
         if !is_other && files.for_version(&to) == files {
-            return Ok(done("kubeadm has saved no other configuration"));
+            return Ok(done("kubeadm has no backup of a different configuration"));
         }
-        Ok(needs_with("", "as before the upgrade", files.with_configuration(Some(now))))
+        Ok(needs_with("", "the pre-upgrade configuration", files.with_configuration(Some(now))))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {

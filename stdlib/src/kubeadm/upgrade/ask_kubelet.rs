@@ -81,18 +81,17 @@ async fn ask(cx: &Context) -> Result<Vec<String>> {
         // Notices of deprecated flags come before the error.
         let error = said.lines().last().unwrap_or_default();
         let Some(index) = flags.iter().position(|flag| is_named(flag.name, error)) else {
-            warnings.push(format!("the kubelet {version} cannot parse the flags of {}: {error}", host.name));
+            warnings.push(format!("kubelet {version} cannot parse its flags on {}: {error}", host.name));
             break;
         };
         let Flag { name, place, .. } = flags.remove(index);
         if error.contains("unknown flag") {
-            let text = format!("the kubelet {version} does not know --{name}: {place}");
-            let hint = "remove the flag there, and run `systemctl daemon-reload`";
+            let text = format!("kubelet {version} does not support --{name}: {place}");
+            let hint = "remove the flag, then run `systemctl daemon-reload`";
             findings.push(REMOVED_FLAG.on(&host.name, text).with_hint(hint));
         } else {
             // systemd does not show the quotes of a command line, so kup can have only a part of a value with spaces.
-            warnings
-                .push(format!("{}: the kubelet {version} refuses the value of --{name}: {place}", host.name));
+            warnings.push(format!("{}: kubelet {version} rejects the value of --{name}: {place}", host.name));
         }
     }
     if findings.is_empty() {

@@ -40,13 +40,13 @@ impl Action for CertsRenew {
         let left = args::duration(cx, "left")?;
         let found = Certificates::of(&host).await.map_err(|failure| with_other_tool(cx, failure))?;
         let Some(first) = found.first_renewable() else {
-            return Err(Failure::last(format!("kubeadm renews no certificate of {}", host.name))
-                .with_hint("another tool manages them: renew them there")
+            return Err(Failure::last(format!("kubeadm cannot renew any certificate on {}", host.name))
+                .with_hint("they are externally managed: renew them with the tool that manages them")
                 .for_certain());
         };
         let half_done = host.read(STARTED_MARK).await?.is_some();
         if first.lasts(left) && !half_done {
-            return Ok(done(format!("first to end: {}", first.remaining())));
+            return Ok(done(format!("next expiry: {}", first.remaining())));
         }
         Ok(needs(first.remaining(), "renewed"))
     }
@@ -62,9 +62,9 @@ impl Action for CertsRenew {
             && !new.lasts(left)
             && !old.ends_before(new)
         {
-            let text = format!("kubeadm renewed the certificates, and still {}", new.remaining());
+            let text = format!("kubeadm renewed the certificates, but {}", new.remaining());
             let hint =
-                "name fewer days with `left=`: kubeadm's certificates last as long as its configuration says";
+                "set a shorter `left=`: the kubeadm configuration determines how long certificates are valid";
             return Err(Failure::last(text).with_hint(hint));
         }
         Ok(warnings::add(restart(&host, 0).await?, warned))
@@ -74,13 +74,13 @@ impl Action for CertsRenew {
         let host = Host::of(cx)?;
         let Handle { at, was } = handle::read(handle)?;
         let (Some(&component), Some(was)) = (COMPONENTS.get(at), was) else {
-            return Err(Failure::unknown("the journal's record of this renewal cannot be read"));
+            return Err(Failure::unknown("cannot read the state of this renewal from the journal"));
         };
 
         // If the container runtime does not answer for a moment, this is not a failure.
         let now = containers::container(&host, component).await?;
         if now.is_none_or(|now| now.id == was) {
-            let reason = format!("waiting for the kubelet to start {component} again");
+            let reason = format!("waiting for the kubelet to restart {component}");
             return Ok(pending(handle, reason, POLL_INTERVAL));
         }
         if let Some(kube) = &cx.ports.kube {
@@ -102,8 +102,8 @@ fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
     if failure.class != Class::Final || cx.inventory.cluster.is_empty() || is_kubeadm(&cx.inventory) {
         return failure;
     }
-    let hint = "kubeadm did not set up this cluster: renew its certificates with the tool that did; k3s and RKE2 renew \
-                theirs when they restart";
+    let hint = "kubeadm did not set up this cluster: renew its certificates with the tool that did; k3s and \
+        RKE2 renew theirs on restart";
     failure.with_hint(hint).for_certain()
 }
 
@@ -114,12 +114,12 @@ async fn restart(host: &Host, from: usize) -> Result<Progress> {
         let Some(container) = containers::container(host, component).await? else { continue };
         host.ask(Command::change(container.stop(GRACE))).await?;
         let handle = handle::write(&Handle { at, was: Some(container.id) });
-        return Ok(pending(&handle, format!("{component} restarts"), POLL_INTERVAL));
+        return Ok(pending(&handle, format!("{component} is restarting"), POLL_INTERVAL));
     }
     host.change(&["rm", "-f", STARTED_MARK]).await?;
     let found = Certificates::of(host).await?;
     let first = found.first_renewable().map(|first| first.remaining()).unwrap_or_default();
-    Ok(Progress::Done(Value::Text(format!("first to end: {first}"))))
+    Ok(Progress::Done(Value::Text(format!("next expiry: {first}"))))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::kubeadm::expected_pod;
 use crate::release::{RELEASES, numbers};
 use crate::verb::*;
 
-const NO_WAY_BACK: &str = "leave out `way_back` to upgrade without it";
+const NO_WAY_BACK: &str = "remove `way_back` to upgrade without a rollback window";
 
 /// The state of the control plane.
 struct ControlPlane {
@@ -68,12 +68,12 @@ fn unstable_features(to: &Version, servers: &[Flags]) -> Result<String> {
     if let Some((api, _)) = enabled("runtime-config").find(|(api, _)| is_unstable(api)) {
         let old = emulation::before(to);
         let text = format!(
-            "`--runtime-config` of the kube-apiserver enables {api}: the scheduler and the controllers of {to} may need a \
-             newer version of it, which an API server that behaves like {old} does not serve"
+            "kube-apiserver enables {api} in `--runtime-config`: the {to} scheduler and controllers may \
+             need a newer version of that API, which is not served while emulating {old}"
         );
         return refuse(text, NO_WAY_BACK);
     }
-    let note = "; note: the kube-apiserver enables feature gates, and Kubernetes does not support alpha features with a way back";
+    let note = "; note: kube-apiserver enables feature gates, and Kubernetes does not support alpha features during a rollback window";
     Ok(enabled("feature-gates").next().map_or("", |_| note).to_string())
 }
 
@@ -101,22 +101,20 @@ fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
 fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
     let (old, new) = (emulation::before(to), to.minor());
     if new < TABLE.since {
-        let text = format!("{new} cannot behave like {old}: Kubernetes can do this since {}", TABLE.since);
+        let text = format!("{new} cannot emulate {old}: version emulation requires {} or later", TABLE.since);
         return refuse(text, NO_WAY_BACK);
     }
     if let Some(server) = now.servers.iter().find(|server| server.behaves_like() != old) {
         let node = &server.node;
         let other = server.behaves_like();
-        let text =
-            format!("the kube-apiserver of {node} behaves like {other}, and {to} would behave like {old}");
+        let text = format!("kube-apiserver on {node} acts as {other}, but {to} would emulate {old}");
         return refuse(text, &format!("upgrade the cluster to {old} first"));
     }
     for (component, minor) in now.configured {
         if let Some(other) = minor.filter(|minor| *minor != old) {
-            let text =
-                format!("the ClusterConfiguration lets the {component} behave like {other}, not like {old}");
+            let text = format!("the ClusterConfiguration makes {component} emulate {other}, not {old}");
             let hint =
-                "remove `emulated-version` there: `kubectl -n kube-system edit configmap kubeadm-config`";
+                "remove `emulated-version` from it: `kubectl -n kube-system edit configmap kubeadm-config`";
             return refuse(text, hint);
         }
     }
@@ -124,12 +122,12 @@ fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
     let needed = RELEASES.of(old).map_or("", |release| release.etcd.as_str());
     if let Some((node, tag)) = now.etcd.iter().find(|(_, tag)| numbers(tag) < numbers(needed)) {
         let text = format!(
-            "etcd of {node} is {tag}: {to} needs at least {needed}, and a way back keeps etcd as it is"
+            "etcd on {node} is {tag}, but {to} needs at least {needed}, and etcd is not upgraded during the rollback window"
         );
         let command = "kup run std/kubeadm-patch --set target=VERSION";
-        return refuse(text, &format!("upgrade to the newest patch release of {old} first: `{command}`"));
+        return refuse(text, &format!("upgrade to the latest {old} patch first: `{command}`"));
     }
-    Ok(format!("{to} can behave like {old} until you finish the upgrade"))
+    Ok(format!("{to} can emulate {old} until you finish the upgrade"))
 }
 
 /// Judges a control plane in which the apiserver `settled` already behaves like the new version.
@@ -137,18 +135,18 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
     let (old, new) = (emulation::before(to), to.minor());
     // The programs are replaced first, so the upgrade is on its way if all of them are new.
     if let Some(Server { node, version, .. }) = servers.iter().find(|server| server.version.minor() != new) {
-        let older = format!("the kube-apiserver of {node} is {version}");
-        let text = format!("{older} and that of {} already behaves like {new}", settled.node);
+        let older = format!("kube-apiserver on {node} is {version}");
+        let text = format!("{older}, but the one on {} already acts as {new}", settled.node);
         return refuse(text, NO_WAY_BACK);
     }
     if servers.iter().any(|server| server.behaves_like() < new) {
-        return Ok(format!("the way back to {old} is closed, and the upgrade continues"));
+        return Ok(format!("the rollback window for {old} is closed, and the upgrade continues"));
     }
     if servers.iter().all(|server| server.version == *to) {
-        return Ok(format!("already {to}"));
+        return Ok(format!("already at {to}"));
     }
-    let text = format!("{to} has the minor version of the cluster, so there is no older one to behave like");
-    refuse(text, &format!("without `way_back`: `kup run std/kubeadm-patch --set target={to}`"))
+    let text = format!("{to} is a patch upgrade, so there is no older minor version to emulate");
+    refuse(text, &format!("upgrade without `way_back`: `kup run std/kubeadm-patch --set target={to}`"))
 }
 
 /// Returns the failure for a control plane on which another run keeps a way back open, with the next commands.
@@ -160,15 +158,15 @@ fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
         format!("to finish that upgrade instead: `kup run std/kubeadm-minor --set target={version}`");
     let (whose, back) = match run {
         Some(run) => (
-            format!("run {run} did this, and only that run can undo it"),
-            format!("`kup rollback {run}` restores {old}, on the machine of that run"),
+            format!("run {run} started this upgrade, and only that run can roll it back"),
+            format!("`kup rollback {run}` restores {old}, on the machine that started that run"),
         ),
         None => (
-            "no run of kup did this, so none can undo it".to_string(),
-            format!("std/rollback-control-plane goes back to {old}"),
+            "no kup run started this upgrade, so `kup rollback` cannot roll it back".to_string(),
+            format!("std/rollback-control-plane downgrades to {old}"),
         ),
     };
-    let text = format!("the kube-apiserver of {node} is {version} and behaves like {old}: {whose}");
+    let text = format!("kube-apiserver {version} on {node} emulates {old}: {whose}");
     VERSION_SKEW.failure(text, format!("{back}; {finish}"))
 }
 

@@ -26,10 +26,10 @@ impl Action for DownloadImages {
         let version = args::version(cx, "version")?;
         Ok(match missing(cx, &host, &version).await? {
             Missing::NoClient => {
-                done(format!("{} has no crictl: its kubelet pulls what it starts", host.name))
+                done(format!("{} has no crictl, so the kubelet will pull images on demand", host.name))
             }
             Missing::Images(images) if images.is_empty() => {
-                done(format!("{} has the images of {version}", host.name))
+                done(format!("{} already has the {version} images", host.name))
             }
             Missing::Images(_) => needs("", version.to_string()),
             // The step itself fails for it, before anything is changed.
@@ -50,7 +50,7 @@ impl Action for DownloadImages {
         };
         let size = if host.is_control_plane() { CONTROL_PLANE_SIZE } else { WORKER_SIZE };
         let stores: Vec<&str> = runtimes::TABLE.runtime.iter().map(Runtime::usual_images).collect();
-        host.expect_room(&stores, size, &format!("the images of {version}")).await?;
+        host.expect_room(&stores, size, &format!("the {version} images")).await?;
         pull(cx, &host, images).await
     }
 
@@ -86,8 +86,8 @@ pub(super) async fn list(cx: &Context, version: &Version) -> Result<Vec<Download
     let mut all: Vec<Download> = images.into_iter().map(registry::download).collect();
     if host.is_control_plane() && !is_complete {
         all.push(Download::Unknown(format!(
-            "kup does not know the images of etcd, CoreDNS and pause for {version}; the kubeadm of this version lists \
-             them: `kubeadm config images list --kubernetes-version {version}`"
+            "kup does not know the etcd, CoreDNS and pause images for {version}; list them with that \
+             version of kubeadm: `kubeadm config images list --kubernetes-version {version}`"
         )));
     }
     Ok(all)
@@ -130,7 +130,7 @@ pub(crate) async fn stored(host: &Host) -> Result<Option<Vec<String>>> {
 
 fn tags(output: &Output) -> Result<Vec<String>> {
     let listed: ImageList = serde_json::from_str(&output.stdout)
-        .map_err(|error| Failure::last(format!("cannot read the output of `crictl images`: {error}")))?;
+        .map_err(|error| Failure::last(format!("cannot parse the output of `crictl images`: {error}")))?;
     Ok(listed.images.into_iter().flat_map(|image| image.repo_tags).collect())
 }
 

@@ -22,7 +22,7 @@ impl Action for DownloadPackages {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         Ok(match missing(&packages, &version).await?.is_empty() {
-            true => done(format!("{} has the packages of {version}", host.name)),
+            true => done(format!("{} already has the {version} packages", host.name)),
             false => needs("", version.to_string()),
         })
     }
@@ -38,7 +38,7 @@ impl Action for DownloadPackages {
         if names.is_empty() {
             return Ok(Progress::Done(Value::None));
         }
-        host.expect_room(&["/var/cache"], SIZE, &format!("the packages of {version}")).await?;
+        host.expect_room(&["/var/cache"], SIZE, &format!("the {version} packages")).await?;
         if package_repository::fetches(cx)
             && let Some(repository) = packages.repository().await?
         {
@@ -54,7 +54,7 @@ impl Action for DownloadPackages {
             exact = packages.resolve_anew(&names, &version).await?;
         }
         let Some(exact) = exact else {
-            let hint = "check whether this version has been released, and whether your mirror has it";
+            let hint = "check that this version has been released and that your mirror has it";
             return Err(packages.lacks(&names, &version).with_hint(hint));
         };
 
@@ -94,7 +94,8 @@ async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
     let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {
         return Err(failure::classify_work(WHAT, output));
     };
-    let warning = format!("{} downloads the packages only with their installation, because {why}", host.name);
+    let warning =
+        format!("{} can download the packages only while installing them, because {why}", host.name);
     Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])))
 }
 
@@ -104,7 +105,7 @@ async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&
     let mut packages = Packages::of(host).await?;
     let names = KUBERNETES.map(str::to_string);
     if said.contains("excluded by versionlock") {
-        return Ok((!packages.held(&names).await?.is_empty()).then_some("they are locked"));
+        return Ok((!packages.held(&names).await?.is_empty()).then_some("they are version-locked"));
     }
     if !said.contains("unmet dependencies") {
         return Ok(None);
@@ -114,7 +115,10 @@ async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&
         return Ok(None);
     }
     let Some(exact) = packages.resolve(&names, &version).await? else { return Ok(None) };
-    Ok(packages.fit_with_own_sources(&exact).await?.then_some("they need a package of another repository"))
+    Ok(packages
+        .fit_with_own_sources(&exact)
+        .await?
+        .then_some("they depend on a package from another repository"))
 }
 
 #[cfg(test)]

@@ -35,8 +35,8 @@ impl Member {
         let image = container.and_then(|container| container["image"].as_str()).unwrap_or_default();
 
         let Some(release) = release_of(image) else {
-            let text = format!("{} on {} has no image with a version", manifest::path(ETCD), host.name);
-            let hint = format!("leave out `{SETTING}`, and change the image yourself");
+            let text = format!("{} on {} has no versioned image tag", manifest::path(ETCD), host.name);
+            let hint = format!("remove `{SETTING}`, and change the image manually");
             return Err(Failure::last(text).with_hint(hint).for_certain());
         };
         Ok(Member { image: image.to_string(), release, manifest })
@@ -101,8 +101,8 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
     let patches = patches(cx);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.stacked()).collect();
     if nodes.is_empty() {
-        let text = format!("`{SETTING}` needs an etcd in the static pods of kubeadm");
-        let hint = format!("leave out `{SETTING}`, and {}", releases::OTHER_TOOL);
+        let text = format!("`{SETTING}` requires etcd to run as a kubeadm static pod");
+        let hint = format!("remove `{SETTING}`, and {}", releases::OTHER_TOOL);
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
 
@@ -118,21 +118,21 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
         images.retain(|image| !all.contains(image));
         let answer = registry::ask(&host, &images).await?;
         for image in answer.missing {
-            findings.refuse(IMAGE_REGISTRY.at(&image, format!("there is no {image}")));
+            findings.refuse(IMAGE_REGISTRY.at(&image, format!("the image {image} does not exist")));
         }
         findings.notes.extend(answer.note);
         all.extend(images);
     }
     if all.is_empty() {
-        return Ok("each member of etcd has this release or a newer one".into());
+        return Ok("all etcd members already run this version or newer".into());
     }
 
     if let Some(tag) = registry::text(&cluster, "/etcd/local/imageTag") {
-        let text = format!("the ClusterConfiguration keeps etcd at {tag}, which contradicts `{SETTING}`");
+        let text = format!("the ClusterConfiguration pins etcd to {tag}, which conflicts with `{SETTING}`");
         return Err(Failure::last(text).with_hint(releases::UNPIN).for_certain());
     }
-    let hint = format!("copy the image to this registry, or name another patch in `{SETTING}`");
-    findings.conclude(format!("etcd gets {}", all.join(", ")), &hint)
+    let hint = format!("copy the image to this registry, or choose another version in `{SETTING}`");
+    findings.conclude(format!("etcd will be patched to {}", all.join(", ")), &hint)
 }
 
 /// Fails for a release that no step would install, unless the member has passed it already.
@@ -147,14 +147,14 @@ fn refuse_unused(cx: &Context, patches: &[Version], now: &Version, to: &Version)
     for (index, patch) in patches.iter().enumerate() {
         let is_passed = patch.major == now.major && patch < now;
         let text = if patches[..index].iter().any(|other| other.minor() == patch.minor()) {
-            format!("`{SETTING}` has two patches of etcd {}.{}", patch.major, patch.minor)
+            format!("`{SETTING}` lists two patch versions of etcd {}.{}", patch.major, patch.minor)
         } else if !is_passed && !minors.contains(&patch.minor()) {
-            format!("{} in `{SETTING}` is not a patch of etcd {}", patch.bare(), now.bare())
+            format!("{} in `{SETTING}` is not a patch upgrade for etcd {}", patch.bare(), now.bare())
         } else {
             continue;
         };
         let hint = format!(
-            "name one newer patch of etcd {}.{}; only kubeadm changes the minor version",
+            "choose one newer etcd {}.{} patch version; only kubeadm changes the minor version",
             now.major, now.minor
         );
         return Err(Failure::last(text).with_hint(hint).for_certain());
@@ -185,7 +185,7 @@ impl Action for DownloadPatch {
         let host = Host::of(cx)?;
         let missing = DownloadPatch::missing(cx, &host).await?;
         if missing.is_empty() {
-            return Ok(done(format!("there is no image of etcd to pull on {}", host.name)));
+            return Ok(done(format!("no etcd image to pull on {}", host.name)));
         }
         Ok(needs("", missing.join(", ")))
     }
@@ -255,7 +255,7 @@ impl Action for PatchMember {
         let host = Host::of(cx)?;
         let member = Member::read(&host).await?;
         let (now, patch) = PatchMember::releases(cx, &member)?;
-        let Some(patch) = patch else { return Ok(done(format!("etcd {} needs no patch here", now.bare()))) };
+        let Some(patch) = patch else { return Ok(done(format!("etcd {} needs no patch", now.bare()))) };
 
         if patch == now {
             // After a crash, the manifest can have an image that does not run yet.
@@ -285,13 +285,13 @@ impl Action for PatchMember {
         // The journal has the version with its own type, and not as a text.
         let handle = handle::write(&Handle { release: None, since: cx.ports.clock.wall().as_secs() });
         let handle = with_fields(&handle, [("release", Value::Version(patch))]);
-        Ok(pending(&handle, format!("waiting for etcd of {}", host.name), POLL_INTERVAL))
+        Ok(pending(&handle, format!("waiting for etcd on {}", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let Handle { release: Some(patch), since } = handle::read(handle)? else {
-            return Err(Failure::last("the handle of `patch etcd member` is not one of kup's"));
+            return Err(Failure::last("the saved state of `patch etcd member` is invalid"));
         };
         let Some(reason) = PatchMember::lacks(cx, &host, &patch).await else {
             return Ok(Progress::Done(Value::None));
@@ -302,7 +302,7 @@ impl Action for PatchMember {
         }
         let text = format!("etcd {} does not start on {}", patch.bare(), host.name);
         let hint =
-            format!("see `journalctl -u kubelet` and the log of etcd in /var/log/pods on {}", host.name);
+            format!("check `journalctl -u kubelet` and the etcd log in /var/log/pods on {}", host.name);
         Err(manifest::overdue(cx, &host, ETCD, Failure::last(text).with_hint(hint)).await)
     }
 

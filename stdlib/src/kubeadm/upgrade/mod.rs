@@ -135,7 +135,7 @@ pub(super) async fn node_lacks(
 }
 
 /// The state of a node that has the version of the cluster, and only lacks flags.
-pub(super) const NOT_SMOOTH: &str = "without the flags of `smooth`";
+pub(super) const NOT_SMOOTH: &str = "without the `smooth` flags";
 
 /// Does the same for all that the API shows.
 async fn pods_lack(
@@ -148,10 +148,10 @@ async fn pods_lack(
     for name in VERSIONED {
         let lacks = match components.iter().find(|component| component.name == name) {
             None => format!("no {name}"),
-            Some(Component { version: None, .. }) => format!("{name} another image"),
+            Some(Component { version: None, .. }) => format!("{name} with a custom image"),
             Some(Component { version: Some(other), .. }) if other != target => format!("{name} {other}"),
             Some(Component { emulates: Some(old), .. }) if !options.emulate && *old < target.minor() => {
-                format!("{name} behaves like {old}")
+                format!("{name} emulating {old}")
             }
             Some(Component { ready: false, .. }) => format!("{name} is not Ready"),
             Some(_) => continue,
@@ -241,7 +241,7 @@ async fn finish(cx: &Context, host: &Host) -> Result<()> {
 
 /// Returns the version in the ClusterConfiguration.
 pub(crate) async fn configured(kube: &kube::Client) -> Result<Version> {
-    let missing = || Failure::last("ConfigMap kube-system/kubeadm-config names no version of Kubernetes");
+    let missing = || Failure::last("ConfigMap kube-system/kubeadm-config has no Kubernetes version");
     CLUSTER.read(kube).await?.version().ok_or_else(missing)
 }
 
@@ -254,7 +254,7 @@ pub(crate) async fn fits(host: &Host, target: &Version) -> Result<()> {
     }
     let text = format!("kubeadm on {} is {}, not {target}", host.name, failure::printable(said.trim()));
     let hint = format!(
-        "put `install kubeadm version={target}` before this step, or look which kubeadm is first on the PATH"
+        "add `install kubeadm version={target}` before this step, or check which kubeadm comes first on the PATH"
     );
     Err(Failure::last(text).with_hint(hint))
 }
@@ -337,7 +337,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     let Some(sick) = look.await.or_log() else { return failure };
     let is_other_node = |name: &&String| cx.inventory.nodes.contains_key(*name) && **name != host.name;
     let Some(name) = sick.iter().map(|sick| &sick.name).find(is_other_node) else { return failure };
-    let message = format!("{}; the etcd member of {name} does not answer", failure.message);
+    let message = format!("{}; the etcd member on {name} is unreachable", failure.message);
     let patches = options::patches(cx).ok().flatten();
     let mut set = vec![("old", name.as_str()), ("gone", "true")];
     set.extend(patches.map(|folder| ("patches", folder)));
@@ -368,7 +368,7 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
             .with_hint(known.advice());
     }
     failure.because(pod_log::of_component(host, "etcd").await).with_hint(format!(
-        "check all members of etcd; the log of the new etcd is in /var/log/pods on {} for about a minute",
+        "check all etcd members; the new etcd's log stays in /var/log/pods on {} for about a minute",
         host.name
     ))
 }
@@ -385,7 +385,7 @@ async fn with_component_log(host: &Host, failure: Failure, said: &str) -> Failur
     };
     match pod_log::of_component(host, name).await {
         error if error.is_empty() => failure,
-        error => failure.because(format!("{name} has ended")).because(error),
+        error => failure.because(format!("{name} exited")).because(error),
     }
 }
 
@@ -410,7 +410,7 @@ fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: Upgrade, failure: Failu
     if !is_control_plane || cx.attempt == 1 || failure.class == Class::Final {
         return failure;
     }
-    let hint = Advice::join([&failure.hint, &"kup runs kubeadm again only once".into()]);
+    let hint = Advice::join([&failure.hint, &"kup retries kubeadm only once".into()]);
     Failure { class: Class::Final, hint, ..failure }
 }
 

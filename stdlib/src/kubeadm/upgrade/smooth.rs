@@ -37,9 +37,11 @@ async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&
         let patches = patches_of(&Host::named(cx, node), options).await?;
         names.retain(|name| !patches.sets_flag(SERVER, name));
         if let Some(file) = patches.file_with_index(SERVER).filter(|_| !names.is_empty()) {
-            let text =
-                format!("{file} on {} changes a flag by its index, and `smooth` would move it", node.name);
-            let hint = "let the patch add its flag at the end (`/command/-`), or leave out `smooth=true`";
+            let text = format!(
+                "{file} on {} patches a flag by index, and `smooth` would shift that index",
+                node.name
+            );
+            let hint = "make the patch append its flag (`/command/-`), or remove `smooth=true`";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
     }
@@ -57,15 +59,16 @@ pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Res
         let names = to_add(cx, options, cluster).await?;
         let flags: Vec<String> = names.iter().map(|name| format!("--{name}")).collect();
         let text = format!(
-            "`smooth` adds {} to the API servers, also for later upgrades. A load balancer only gains from the delay if it \
-             checks /readyz, and not /healthz as in the examples of kubeadm",
+            "`smooth` permanently adds {} to the API servers. The delay helps only if your load \
+             balancer checks /readyz, not /healthz as in the kubeadm examples",
             flags.join(", ")
         );
         return Ok((!names.is_empty()).then_some(text));
     }
 
-    let offer = "with `--set smooth=true`, a load balancer that checks /readyz notices a restart of an API server in time. The \
-                 price: two flags stay in the cluster, and each stop takes 7 seconds longer (`kup doc control-plane`)";
+    let offer = "with `--set smooth=true`, a load balancer that checks /readyz can fail over before an API \
+        server restarts. This permanently adds two flags, and each shutdown takes 7 seconds longer (`kup \
+        doc control-plane`)";
     Ok((!unset(cx, cluster).is_empty()).then(|| offer.to_string()))
 }
 

@@ -30,7 +30,7 @@ impl Action for KubeadmApply {
             false => Some(configured.to_string()),
         };
         let Some(now) = now else {
-            let text = format!("{} and the cluster's configuration are at {target}", host.name);
+            let text = format!("{} and the ClusterConfiguration are at {target}", host.name);
             return Ok(done(text));
         };
         if !options.emulate {

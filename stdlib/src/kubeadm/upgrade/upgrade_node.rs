@@ -25,7 +25,7 @@ impl Action for KubeadmNode {
         options.words(Upgrade::Node, target.minor())?;
         if host.is_control_plane() {
             return Ok(match upgrade::lacks(cx, &host, &target, &options).await? {
-                None => done(format!("the control plane of {} is at {target}", host.name)),
+                None => done(format!("the control plane on {} is at {target}", host.name)),
                 Some(now) if options.emulate => {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
                 }
@@ -38,7 +38,7 @@ impl Action for KubeadmNode {
         // version, kubeadm must have run before. Otherwise kup runs it again, which only takes a second.
         let running = api::live_node(&kube, &host.name).await?.kubelet_version;
         if running.parse().is_ok_and(|version: Version| version == target) {
-            return Ok(done(format!("the kubelet of {} is {target}", host.name)));
+            return Ok(done(format!("the kubelet on {} is at {target}", host.name)));
         }
         let configuration = host.read(config(&host)).await?;
         let saved = match host.is_windows() {
@@ -81,7 +81,7 @@ impl Action for KubeadmNode {
         if host.is_control_plane() {
             if !matches!(before, Value::Record(_)) {
                 return Err(Failure::last("kubeadm cannot downgrade a control plane")
-                    .with_hint("std/rollback-control-plane goes back by one minor"));
+                    .with_hint("std/rollback-control-plane downgrades by one minor version"));
             }
             return restore_static_pods::go_back(cx, &host, before).await;
         }
@@ -117,7 +117,7 @@ async fn refuse_left_flags(cx: &Context, host: &Host, target: &Version) -> Resul
         for name in source.flags.keys() {
             if let Some(minor) = removed_flags::taken_out_by(name).filter(|minor| *minor < target.minor()) {
                 let text = format!(
-                    "the kubelet {target} does not know --{name}, and only kubeadm {minor} removes it"
+                    "kubelet {target} does not support --{name}, and only kubeadm {minor} removes it"
                 );
                 return Err(Failure::last(text)
                     .with_hint(format!("remove it from {} on {}", source.place, host.name)));

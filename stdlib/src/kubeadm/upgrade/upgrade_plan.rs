@@ -49,9 +49,9 @@ fn judge(said: &str) -> Result<String> {
         .map(|c| format!("{} from {} to {}", c.group, c.current_version, c.preferred_version))
         .collect();
     if !by_hand.is_empty() {
-        let text = format!("a configuration must be upgraded by hand: {}", by_hand.join(", "));
+        let text = format!("a component config needs a manual upgrade: {}", by_hand.join(", "));
         let hint =
-            "see `kubeadm upgrade plan` on the node, then change the component's ConfigMap in kube-system";
+            "run `kubeadm upgrade plan` on the node, then edit the component's ConfigMap in kube-system";
         return Err(Failure::last(text).with_hint(hint));
     }
     let upgrades = plan.available_upgrades.iter().flat_map(|upgrade| &upgrade.components);
