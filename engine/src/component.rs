@@ -64,7 +64,7 @@ impl Kind {
     pub(crate) fn describe(self, node: &str) -> String {
         match node {
             CLUSTER => format!("the {}", self.name()),
-            node => format!("the {} of {node}", self.name()),
+            node => format!("the {} on {node}", self.name()),
         }
     }
 }

@@ -354,7 +354,7 @@ impl Facts for Inventory {
     }
 
     fn hops(&self, to: &Version) -> Result<Vec<Value>, String> {
-        let apiserver = self.version.as_ref().ok_or("the version of the API server is unknown")?;
+        let apiserver = self.version.as_ref().ok_or("the API server version is unknown")?;
         let kubelet = self.nodes.values().filter_map(|node| node.kubelet.as_ref()).min();
         let hops = self.releases.upgrade_path(apiserver, kubelet, to)?;
         let last = hops.len().saturating_sub(1);

@@ -7,15 +7,16 @@ pub fn local_path(folder: &Path, written: &str) -> Result<PathBuf, String> {
     let path = match written.strip_prefix('~') {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => {
             let home = std::env::home_dir().filter(|home| home.is_absolute());
-            let home = home.ok_or_else(|| format!("`{written}`: the home folder is not known; set $HOME"))?;
+            let home =
+                home.ok_or_else(|| format!("`{written}`: cannot find the home directory; set $HOME"))?;
             home.join(rest.trim_start_matches('/'))
         }
         // A shell would insert the home directory of another user here. A directory with such a name is unlikely.
-        Some(_) => return Err(format!("`{written}`: write the whole path of this user's home folder")),
+        Some(_) => return Err(format!("`{written}`: use the full path to this user's home directory")),
         // A shell would replace this variable. A folder with this name is unlikely.
         None if written.starts_with('$') => {
             return Err(format!(
-                "`{written}`: kup does not read variables of the shell; write the path, or `~` for the home folder"
+                "`{written}`: kup does not expand shell variables; use the full path, or `~` for the home directory"
             ));
         }
         None => folder.join(written),

@@ -166,7 +166,7 @@ pub fn resolve(
             (None, None) if matches!(param.ty, Type::Optional(_)) => Ok(Value::None),
             (None, None) => {
                 let doc = if param.doc.is_empty() { String::new() } else { format!(": {}", param.doc) };
-                let message = format!("`{}` has no value; it is a {}{doc}", param.name, param.ty);
+                let message = format!("missing value for `{}` ({}){doc}", param.name, param.ty);
                 Err(ParamError { message, hint: set(param), missing: Some(param.name.clone()) })
             }
         };
@@ -192,7 +192,7 @@ fn given_value(param: &Param, given: &GivenValue, facts: &dyn Facts) -> Result<V
     if param.role == Some(ParamRole::Window) && given.is_empty() {
         return Err(ParamError {
             message: format!("`{}` is empty", param.name),
-            hint: format!("write a window, or `--set {}=none` to start at once", param.name),
+            hint: format!("specify a window, or use `--set {}=none` to start immediately", param.name),
             missing: None,
         });
     }
@@ -210,8 +210,8 @@ fn default_value(
     let env = Env { params, locals: &[], later: &[], here: None, it: None, facts };
     let known = refuse_missing_facts(default, &param.ty, &env);
     known.and_then(|()| eval(default, &env)).map_err(|wrong| ParamError {
-        message: format!("the default of `{}` has no value here: {}", param.name, wrong.message),
-        hint: format!("give one with `--set {}=VALUE`", param.name),
+        message: format!("cannot evaluate the default for `{}`: {}", param.name, wrong.message),
+        hint: format!("set it with `--set {}=VALUE`", param.name),
         missing: None,
     })
 }
@@ -225,9 +225,11 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
             let example = format!("for example `--set '{name}=Sat 02:00-05:00 Europe/Berlin'`");
             (wrong.why, if wrong.at.len() == text.len() { example } else { wrong.hint })
         }
-        (Some(ParamRole::Failures), Value::Number(..0)) => ("the number is negative".to_string(), set(param)),
+        (Some(ParamRole::Failures), Value::Number(..0)) => {
+            ("the number must not be negative".to_string(), set(param))
+        }
         (Some(ParamRole::Timeout), Value::Duration(0)) => {
-            ("a timeout must be longer than 0".to_string(), set(param))
+            ("a timeout must be greater than 0".to_string(), set(param))
         }
         // The included playbooks have `window`, and `windows` for Microsoft Windows.
         (None, Value::Text(text)) if text.contains(' ') && text.contains(':') => {
@@ -235,8 +237,8 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
                 other.role == Some(ParamRole::Window) && name.strip_suffix('s') == Some(other.name.as_str())
             };
             let meant = &program.params.iter().find(is_meant)?.name;
-            let why = format!("this parameter is not the maintenance window, but {}", param.doc);
-            (why, format!("write `--set '{meant}={text}'`"))
+            let why = format!("this parameter is not the maintenance window ({})", param.doc);
+            (why, format!("use `--set '{meant}={text}'`"))
         }
         _ => return None,
     };
@@ -249,16 +251,16 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
     let hint = match name.split_once('.') {
         // The name is a field of a record, and fields are not parameters.
         Some((of, _)) if names.contains(&of) => {
-            format!("set the whole record: `--set '{of}={{ ... }}'`, or `[{of}]` in a file of `--values`")
+            format!("set the whole record: `--set '{of}={{ ... }}'`, or `[{of}]` in a `--values` file")
         }
         _ => match nearest(name, names.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
             None if names.is_empty() => "the playbook has no parameters".to_string(),
-            None => format!("the playbook has {}", names.join(", ")),
+            None => format!("available parameters: {}", names.join(", ")),
         },
     };
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
-    ParamError { message: format!("{file}there is no parameter `{name}`"), hint, missing: None }
+    ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
 }
 
 /// Returns the error for a value that does not match the type of its parameter.
@@ -271,7 +273,7 @@ fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
             (format!(" ({origin})"), format!("for example `{variable}={}`", example(ty)))
         }
         // No example here: text must be quoted in a values file, and its parser already explains this.
-        origin @ Origin::Values(file) => (format!(" ({origin})"), format!("look at `{name}` in {file}")),
+        origin @ Origin::Values(file) => (format!(" ({origin})"), format!("check `{name}` in {file}")),
     };
     ParamError { message: format!("`{name}`{origin}: {why}"), hint, missing: None }
 }
@@ -301,7 +303,7 @@ fn existing(mut value: Value, facts: &dyn Facts) -> Result<Value, String> {
         Some(name) => {
             let near = nearest(name, nodes.iter().map(String::as_str));
             let hint = near.map_or_else(String::new, |near| format!("; did you mean `{near}`?"));
-            Err(format!("there is no node `{name}`{hint}"))
+            Err(format!("unknown node `{name}`{hint}"))
         }
     }
 }
@@ -419,7 +421,7 @@ mod tests {
         let errors = resolve(&program, &[("registry.host", "a")]).expect_err("mistakes");
         assert_eq!(
             errors[0],
-            "there is no parameter `registry.host`; set the whole record: `--set 'registry={ ... }'`, or `[registry]` in a file of `--values`"
+            "there is no parameter `registry.host`; set the whole record: `--set 'registry={ ... }'`, or `[registry]` in a `--values` file"
         );
         assert!(
             errors[1].ends_with("for example `--set 'registry={ host: \"some text\", keys: \"./path\" }'`"),

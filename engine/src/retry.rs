@@ -94,7 +94,7 @@ pub fn budget(side_by_side: usize) -> usize {
 
 /// Returns the message for a step that is not retried because the budget is used up.
 pub fn spent(others: usize) -> String {
-    format!("not retried: {others} attempts of other steps have failed in a row")
+    format!("not retried, because other steps failed {others} times in a row")
 }
 
 /// One step of splitmix64. It gives each input a different output, and spreads the outputs evenly.

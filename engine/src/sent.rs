@@ -69,7 +69,7 @@ impl Sent {
     pub fn outcome(&self) -> String {
         match (self.result, self.code) {
             (SentResult::Started, _) => format!("started as {}", self.unit),
-            (SentResult::Unknown, _) => "no answer".to_string(),
+            (SentResult::Unknown, _) => "no response".to_string(),
             (_, Some(status)) if self.port == Port::Api => format!("status {status}"),
             (_, Some(code)) => format!("exit code {code}"),
             (SentResult::Ok, None) => "done".to_string(),

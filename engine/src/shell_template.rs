@@ -64,7 +64,7 @@ impl ShellTemplate {
                     takes_next = true;
                 }
                 (_, '$') if next == Some('{') => {
-                    self.open.push(Quote::Other("braces of the shell", Some('}')));
+                    self.open.push(Quote::Other("a shell `${...}` expansion", Some('}')));
                 }
                 // The process ID.
                 (_, '$') if next == Some('$') => takes_next = true,

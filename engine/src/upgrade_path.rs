@@ -74,7 +74,7 @@ impl ReleaseTable {
         let release = self.releases.iter().find(|release| release.minor() == minor);
         release.cloned().ok_or_else(|| {
             format!(
-                "kup knows no release of {minor} to stop at; upgrade to one yourself, then continue from there"
+                "kup knows no {minor} release to use as an intermediate version; upgrade to one first, then continue from there"
             )
         })
     }

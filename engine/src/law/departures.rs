@@ -52,7 +52,7 @@ pub(super) fn servers(inventory: &Inventory) -> [(HashSet<&str>, &'static str); 
     let names = |is_one: fn(&Node) -> bool| {
         inventory.nodes.values().filter(|node| is_one(node)).map(|node| node.name.as_str()).collect()
     };
-    [(names(|node| node.control_plane), "control plane nodes"), (names(|node| node.etcd), "members of etcd")]
+    [(names(|node| node.control_plane), "control plane nodes"), (names(|node| node.etcd), "etcd members")]
 }
 
 pub(super) fn judge(judge: &mut Judge<'_>) {
@@ -88,9 +88,8 @@ fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
         return;
     }
     let others = deletions.values().copied().filter(|other| other != last).max();
-    let text =
-        format!("the playbook deletes all {} workers that can take pods, and adds no new one", room.len());
-    let fix = "check which nodes the `each` selects; to change to new workers, create them first and wait for them with \
+    let text = format!("the playbook deletes all {} schedulable workers and adds no new ones", room.len());
+    let fix = "check which nodes the `each` selects; to move to new workers, create them first and wait for them with \
                `wait until`";
     judge.report(Law::Budget, step, &[others.as_slice(), &[step, *last]].concat(), text, fix);
 }
@@ -156,9 +155,9 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
         };
         if is_broken {
             let start = judge.can_run(id);
-            let text = format!("{start}, and then only {left} of the {all} {what} would be in service");
-            let fix = "write `join node` in the same `each` that removes the node, as std/node-replace does; a new node with \
-                       another name must join before the run";
+            let text = format!("{start}, leaving only {left} of {all} {what} in service");
+            let fix = "add `join node` to the `each` that removes the node, as std/node-replace does; a new node with \
+                       a different name must join before the run";
             return judge.report(LAW, id, &[gone, vec![id]].concat(), text, fix);
         }
     }

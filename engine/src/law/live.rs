@@ -152,7 +152,7 @@ impl Guard {
         };
         let mut conflict = outage(step, node, cluster, &is_repaired)?;
         conflict.fix.push_str(
-            "; if the command is part of the repair, give it `allow one-control-plane-at-a-time \"reason\"` in a new run",
+            "; if the command is part of the repair, add `allow one-control-plane-at-a-time \"reason\"` to it and start a new run",
         );
         Some(conflict)
     }
@@ -172,8 +172,8 @@ impl Guard {
         if cluster.room.iter().any(stays) {
             return None;
         }
-        let fix = "add a worker, then: kup resume; if the pods need no place, write `allow budget \"reason\"` for a new run";
-        let reason = format!("{node} is the last worker that can take pods, and no new one is ready");
+        let fix = "add a worker, then run `kup resume`; if the pods can stay Pending, add `allow budget \"reason\"` and start a new run";
+        let reason = format!("{node} is the last schedulable worker, and no replacement is Ready");
         Some(Conflict::new(Law::Budget, reason, fix.to_string()))
     }
 }
@@ -229,7 +229,7 @@ pub(crate) struct Conflict {
 impl Conflict {
     pub(super) fn new(law: Law, reason: impl Into<Reason>, fix: String) -> Conflict {
         let with_law = |index, part: &str| match index {
-            0 => format!("{part} (law {})", law.name()),
+            0 => format!("{part} (safety rule {})", law.name()),
             _ => part.to_string(),
         };
         Conflict { law, reason: reason.into().map(with_law), fix, server: None }
@@ -321,10 +321,10 @@ fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict
     let server = Name::ApiServer.subject_in(&step.ensures).filter(|_| !step.allows(Law::NoSkew))?;
     let (worker, kubelet) = cluster.newest_kubelet.as_ref().filter(|(_, kubelet)| *kubelet > to)?;
     let reason = format!(
-        "{} would get v1.{to}, but the kubelet of {worker} runs v1.{kubelet}",
+        "{} would move to v1.{to}, but the kubelet on {worker} runs v1.{kubelet}",
         Kind::ApiServer.describe(server)
     );
-    let fix = format!("take {worker} back to v1.{to} with std/rollback-worker, then: kup resume");
+    let fix = format!("downgrade {worker} to v1.{to} with std/rollback-worker, then run `kup resume`");
     Some(Conflict::new(Law::NoSkew, reason, fix))
 }
 
@@ -387,9 +387,9 @@ fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, versio
     let problem =
         server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));
     let reason =
-        format!("{component} would get v1.{to}, but the API server of {node} runs v1.{version}{problem}");
+        format!("{component} would move to v1.{to}, but the API server on {node} runs v1.{version}{problem}");
     let reason = Reason::from(reason).blaming(Culprit::node(node));
-    let fix = format!("find out what has changed {node}, and repair it, then: kup resume");
+    let fix = format!("find out what changed {node} and fix it, then run `kup resume`");
     Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) }
 }
 
@@ -424,14 +424,15 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
     }
     let first = failed.first()?;
     let who = match failed.len() {
-        1 => format!("{first} is not ready"),
-        several => format!("{first} and {} more are not ready", several - 1),
+        1 => format!("{first} is NotReady"),
+        several => format!("{first} and {} more are NotReady", several - 1),
     };
     let limit = match batch {
-        Some(all) => format!("`batch` allows {all} out of service"),
+        Some(all) => format!("`batch` allows only {all} out of service"),
         None => "without an `each`, only one worker may be out of service".to_string(),
     };
     let reason = Reason::from(format!("{who}, and {limit}")).blaming(Culprit::node(*first));
-    let fix = format!("repair {first}, then: kup resume; or leave it out: kup resume --without {first}");
+    let fix =
+        format!("repair {first} and run `kup resume`, or exclude it with `kup resume --without {first}`");
     Some(Conflict::new(LAW, reason, fix))
 }

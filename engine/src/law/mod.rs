@@ -198,7 +198,7 @@ impl Judge<'_> {
             // An attached step must not close the way back of the playbook without a word.
             let counts = rolls_back || self.plan.is_attached(id);
             if counts && step.changes() && self.is_new(id, Law::UndoOrSaySo) {
-                let text = format!("after `{}`, a rollback is impossible: {why}", step.action);
+                let text = format!("the run cannot be rolled back after `{}`: {why}", step.action);
                 let fix = "add an `undo` block to the step, or `allow no-undo \"reason\"`";
                 self.report(Law::UndoOrSaySo, id, &[id], text, fix);
             }

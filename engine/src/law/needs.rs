@@ -14,7 +14,7 @@ use crate::plan::service::{kept_out, returned, started, stopped};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 
 /// How to fix a restore of etcd while a member still runs.
-pub(super) const RESTORE_FIX: &str = "a restore replaces the data of all members, so stop etcd and kube-apiserver on all of \
+pub(super) const RESTORE_FIX: &str = "a restore replaces the data of every etcd member, so stop etcd and kube-apiserver on all of \
     them first, as std/etcd-restore does; to repair one member, use std/node-replace";
 
 /// The steps that ensure or end a claim.
@@ -90,7 +90,7 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
     let claim = need.claim;
     match (need.name, is_missing) {
         (Name::Snapshot, _) => {
-            ("before a snapshot of etcd is complete".to_string(), snapshot_fix(judge.plan, need.step))
+            ("before an etcd snapshot has been taken".to_string(), snapshot_fix(judge.plan, need.step))
         }
         (Name::Drained, true) => {
             ("before the node is drained".to_string(), drain_fix(judge.plan, need, before))
@@ -100,11 +100,11 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
         }
         (_, true) => (
             format!("before `{claim}` is ensured"),
-            format!("write a step that ensures `{claim}` before {before}"),
+            format!("add a step that ensures `{claim}` before {before}"),
         ),
         (_, false) => (
             format!("after `{claim}` has ended"),
-            format!("write the step that ends `{claim}` after this step"),
+            format!("move the step that ends `{claim}` after this step"),
         ),
     }
 }
@@ -112,14 +112,14 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
 /// Returns how to drain a node before the step or the task `before`.
 fn drain_fix(plan: &Plan, need: &Fact<'_>, before: &str) -> String {
     let (earlier, later) = plan.steps.split_at(need.step.0 as usize);
-    let mut fix = format!("write `drain` before {before}");
+    let mut fix = format!("add `drain` before {before}");
     if !later.iter().any(|other| returned(other) == Some(need.of)) {
-        fix.push_str(", and `uncordon` after the last step of the node");
+        fix.push_str(", and `uncordon` after the node's last step");
     }
     let is_local = |other: &Step| is_command(other) && other.node.is_none() && other.scope == later[0].scope;
     if earlier.iter().any(is_local) {
         fix.push_str(
-            "; if your own commands do this, put them into tasks with `ensures drained(node)` and `ends drained(node)`",
+            "; if your own commands do this, wrap them in tasks with `ensures drained(node)` and `ends drained(node)`",
         );
     }
     fix
@@ -132,13 +132,15 @@ fn snapshot_fix(plan: &Plan, id: StepId) -> String {
     let own = ["k3s", "rke2"].into_iter().find(|name| action.split(' ').any(|word| word == *name));
     let save = own.unwrap_or("etcd");
     let mut fix = format!(
-        "save etcd in an earlier stage, for example with `{save} snapshot into=\"./snapshots\"` of `std/{save}`"
+        "take an etcd snapshot in an earlier stage, for example with `{save} snapshot into=\"./snapshots\"` from `std/{save}`"
     );
     if plan.shortened.contains(&ScopeId(0)) {
         fix.push_str("; a snapshot in an `if` does not count while the condition is false");
     }
     if plan.steps[..id.0 as usize].iter().any(is_command) {
-        fix.push_str("; if your own command saves etcd, put it into a task with `ensures snapshot(cluster)`");
+        fix.push_str(
+            "; if your own command takes the snapshot, wrap it in a task with `ensures snapshot(cluster)`",
+        );
     }
     fix
 }
@@ -159,7 +161,7 @@ fn unusual_fix(judge: &Judge<'_>, need: &Fact<'_>, claim: &History, ended: &[Ste
     let made = order.decisions([id])?;
     let is_open = |other: &&StepId| order.is_before(**other, id) && order.runs(**other, &made).is_none();
     let open = judge.plan.step(*claim.ensured.iter().find(is_open)?);
-    Some(format!("`{}` is in a `when`, so it may not run; write this step into the same `when`", open.action))
+    Some(format!("`{}` is in a `when`, so it may not run; move this step into the same `when`", open.action))
 }
 
 /// Returns how to let a step wait for another one that runs at the same time.
@@ -167,13 +169,12 @@ fn order_fix(judge: &Judge<'_>, first: StepId, second: StepId) -> String {
     let [a, b] = [first, second].map(|id| judge.plan.step(id).short_text());
     match judge.side_by_side(first, second) {
         Some(ScopeKind::Parallel) => format!(
-            "the steps of a `parallel` run at the same time: take one of them out, so that `{b}` comes after `{a}`"
+            "steps in a `parallel` block run concurrently; move one of them out, so that `{b}` runs after `{a}`"
         ),
         Some(ScopeKind::Each(_)) => {
-            "let only one lane of the `each` work on this node, or use `batch=1`".to_string()
+            "make sure that only one lane of the `each` changes this node, or use `batch=1`".to_string()
         }
-        _ => "let one of the two blocks wait for the other, for example with `after` between their stages"
-            .to_string(),
+        _ => "make one block wait for the other, for example with `after` between their stages".to_string(),
     }
 }
 
@@ -203,7 +204,7 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
             if judge.side_by_side(id, reboot).is_some() && judge.is_new(reboot, Law::DrainFirst) {
                 judge.has_overlap = true;
                 let text =
-                    format!("{} during `{}`, and interrupts it", judge.can_run(reboot), step.short_text());
+                    format!("{} during `{}` and interrupt it", judge.can_run(reboot), step.short_text());
                 judge.report(Law::DrainFirst, reboot, &[id, reboot], text, &order_fix(judge, id, reboot));
             }
         }
@@ -234,7 +235,7 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>) {
         if let Some((node, pod)) = pods.find(|(node, pod)| still_runs(plan, &earlier, node, pod))
             && judge.is_new(id, Law::NeedsFirst)
         {
-            let text = format!("{} while {pod} still runs on {node}", judge.can_run(id));
+            let text = format!("{} while {pod} is still running on {node}", judge.can_run(id));
             judge.report(Law::NeedsFirst, id, &[id], text, RESTORE_FIX);
         }
     }

@@ -133,7 +133,8 @@ impl<'p> Outages<'p> {
     /// Reports control plane nodes that can be out of service at the same time as another one, and the same for the
     /// members of etcd.
     pub(super) fn judge_control_plane(&self, judge: &mut Judge<'_>) {
-        const FIX: &str = "let one of the steps wait for the other, for example in one `each` with `batch=1` over both nodes";
+        const FIX: &str =
+            "run the steps one after the other, for example in one `each` over both nodes with `batch=1`";
         self.judge_one_at_a_time(&self.control_plane, Law::OneControlPlaneAtATime, FIX, judge);
         self.judge_one_at_a_time(&self.etcd, Law::OneControlPlaneAtATime, FIX, judge);
     }
@@ -170,13 +171,13 @@ impl<'p> Outages<'p> {
             let fix = match (follows, other.absence) {
                 (false, _) => fix,
                 (true, Absence::Cordoned) => {
-                    &format!("uncordon {node} before this step, in the same `each` in which it is drained")
+                    &format!("uncordon {node} before this step, in the `each` that drains it")
                 }
                 (true, Absence::Stopped) => {
-                    &format!("start the static pods of {node} before this step, in the same `each`")
+                    &format!("start the static pods on {node} before this step, in the same `each`")
                 }
                 (true, Absence::OutOfRotation) => {
-                    &format!("write `return to service` for {node} before this step, in the same `each`")
+                    &format!("add `return to service` for {node} before this step, in the same `each`")
                 }
             };
             let text = format!("{} while {node} is out of service", judge.can_run(*step));
@@ -263,7 +264,7 @@ impl<'p> Outages<'p> {
 
             if judge.is_new(drain.step, Law::Budget) && !may_be_replaced(judge, drain.of, drain.step) {
                 let text = format!("{} while all other workers are cordoned", judge.can_run(drain.step));
-                let fix = "leave a worker uncordoned, so that the evicted pods have a place";
+                let fix = "leave one worker uncordoned, so that evicted pods can be rescheduled";
                 judge.report(Law::Budget, drain.step, &[last, drain.step], text, fix);
             }
         }
@@ -309,7 +310,7 @@ impl<'p> Outages<'p> {
             }
         }
         for block in blocks.values() {
-            let fix = "let one of the steps wait for the other; if both workers may be out of service together, use an `each` over them with a `batch`";
+            let fix = "run the steps one after the other; if both workers may be out of service together, use an `each` over them with a `batch`";
             self.judge_one_at_a_time(block, Law::Budget, fix, judge);
         }
     }
@@ -411,10 +412,10 @@ impl<'p> Outages<'p> {
             schedule.push(format!("and {} more", steps.len() - MOST_LINES));
         }
         let fix = if leaves_workers_out {
-            "write `uncordon` after the last step of each worker, in the same `each` that drains it; for a worker that \
-             leaves the cluster, write `delete node` of `std/replace` there"
+            "add `uncordon` after each worker's last step, in the `each` that drains it; for a worker that \
+             leaves the cluster, add `delete node` from `std/replace` instead"
         } else {
-            "use a smaller `batch`: an `each` in another one multiplies it"
+            "use a smaller `batch`: nested `each` blocks multiply it"
         };
         let text =
             format!("{most} workers can be out of service at the same time, but `batch` allows {allowed}");
@@ -464,8 +465,8 @@ impl<'p> Outages<'p> {
 
                 judge.has_overlap = true;
                 let node = outage.node;
-                let text = format!("two `each` blocks can work on {node} and other workers at the same time");
-                let fix = "give the blocks different nodes, or let one wait for the other, so that `batch` limits both";
+                let text = format!("two `each` blocks can change {node} and other workers at the same time");
+                let fix = "give the blocks different nodes, or make one wait for the other, so that `batch` limits both";
                 judge.report(Law::Budget, outage.step, &[step, outage.step], text, fix);
             }
             known.push((each, outage.step));

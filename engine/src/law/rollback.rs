@@ -122,7 +122,7 @@ fn after_undo(step: &Step, is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
 /// Reports a violation at a step of an `undo` block, unless the playbook allows it there.
 fn report(judge: &mut Judge<'_>, undo: &Step, violation: Violation) {
     if !undo.allows(violation.law) && judge.is_new(violation.step, violation.law) {
-        judge.add(Violation { text: format!("in a rollback, {}", violation.text), ..violation });
+        judge.add(Violation { text: format!("during a rollback, {}", violation.text), ..violation });
     }
 }
 
@@ -230,7 +230,7 @@ fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (St
         ),
         (Name::Drained, _) => (
             "while the node is not drained".to_string(),
-            "in the `undo` block, write `drain` before this step and `uncordon` after it".to_string(),
+            "in the `undo` block, add `drain` before this step and `uncordon` after it".to_string(),
         ),
         (_, true) => (
             format!("after `{claim}` has ended"),
@@ -238,7 +238,7 @@ fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (St
         ),
         (_, false) => (
             format!("before `{claim}` is ensured"),
-            format!("write a step that ensures `{claim}` before this step, or into its `undo` block"),
+            format!("add a step that ensures `{claim}` before this step, or in its `undo` block"),
         ),
     }
 }
@@ -441,7 +441,7 @@ fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
 fn judge_restore(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
     let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
     if let Some(member) = judge.inventory.nodes.values().find(runs) {
-        let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
+        let text = format!("{} while etcd is still running on {}", can_run(undo), member.name);
         let schedule = vec![undo_line(undo)];
         let fix = RESTORE_FIX.to_string();
         report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
@@ -484,16 +484,18 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
     let other = &other.name;
     let fix = match (cause.is_extra, absence) {
         (true, Absence::OutOfRotation) => {
-            format!("write `return to service` into the `undo` block that lets {other} leave service")
+            format!("add `return to service` to the `undo` block that takes {other} out of service")
         }
         (true, Absence::Stopped) => {
-            format!("write `start static pods` into the `undo` block that stops those of {other}")
+            format!("add `start static pods` to the `undo` block that stops them on {other}")
         }
         (true, Absence::Cordoned) => {
-            format!("write `uncordon` into the `undo` block that leaves {other} drained")
+            format!("add `uncordon` to the `undo` block that leaves {other} drained")
         }
         (false, _) => {
-            format!("let the `undo` block change only {other}, or give it to a step after its return")
+            format!(
+                "change only {other} in the `undo` block, or move the block to a step after the node is back in service"
+            )
         }
     };
     let text = format!("{} while {other} is out of service", can_run(undo));
@@ -508,7 +510,7 @@ fn judge_departures(judge: &mut Judge<'_>, undoable: &[StepId]) {
     let [control_plane, etcd] = servers(inventory)
         .map(|(names, what)| (names.len(), names.len() / 2, names, Law::OneControlPlaneAtATime, what));
     let room = room(inventory);
-    let mut groups = [control_plane, etcd, (room.len(), 0, room, Law::Budget, "workers that can take pods")];
+    let mut groups = [control_plane, etcd, (room.len(), 0, room, Law::Budget, "schedulable workers")];
     for id in undoable.iter().rev().copied() {
         let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
@@ -517,8 +519,8 @@ fn judge_departures(judge: &mut Judge<'_>, undoable: &[StepId]) {
             let Some(node) = leaves.filter(stays_away) else { continue };
             for (all, too_few, left, law, what) in &mut groups {
                 if *all > 1 && left.remove(node) && left.len() <= *too_few {
-                    let text = format!("{}, and then too few {what} are left", can_run(undo));
-                    let fix = "write `join node` into the same `undo` block".to_string();
+                    let text = format!("{}, leaving too few {what}", can_run(undo));
+                    let fix = "add `join node` to the same `undo` block".to_string();
                     let schedule = vec![undo_line(undo)];
                     report(judge, undo, Violation { law: *law, step: id, text, schedule, fix });
                 }
@@ -585,7 +587,7 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
             for (component, from) in components.into_iter().zip(from) {
                 before.retain(|(other, _)| *other != component);
                 if let Some((law, text)) = misfit(inventory, &minors, component, from, to) {
-                    let fix = "undo only the change of this step: a rollback brings the kubelets back first, and the API servers \
+                    let fix = "undo only this step's change: a rollback downgrades the kubelets first and the API servers \
                                last, by one minor version";
                     let schedule = vec![line(step), undo_line(undo)];
                     let fix = fix.to_string();
@@ -610,7 +612,7 @@ fn misfit(
         && is_server
         && from.abs_diff(to) > 1
     {
-        let text = format!("{} can go from v1.{from} to v1.{to}", kind.describe(node));
+        let text = format!("{} can jump from v1.{from} to v1.{to}", kind.describe(node));
         return Some((Law::OneMinorAtATime, text));
     }
 

@@ -108,7 +108,7 @@ pub(super) fn outage(
     // Report the worst problem, and the first one among equals.
     let (other, problem) = worse.min_by_key(|(_, problem)| std::cmp::Reverse(problem.severity))?;
 
-    let fix = format!("repair {other}, then: kup resume");
+    let fix = format!("repair {other}, then run `kup resume`");
     Some(Conflict::new(
         Law::OneControlPlaneAtATime,
         problem.reason.clone().blaming(Culprit::node(other)),
@@ -118,6 +118,6 @@ pub(super) fn outage(
 
 /// Returns the conflict of a step on a server if kup could not ask the others at all.
 pub(crate) fn unanswered() -> Conflict {
-    let fix = "test the connections with `kup run std/validate`, then: kup resume".to_string();
-    Conflict::new(Law::OneControlPlaneAtATime, "the other control plane nodes have not answered", fix)
+    let fix = "check connectivity with `kup run std/validate`, then run `kup resume`".to_string();
+    Conflict::new(Law::OneControlPlaneAtATime, "the other control plane nodes did not respond", fix)
 }

@@ -271,8 +271,8 @@ impl<'p> Versions<'p> {
                     // The inventory has the version of a node's API server only for static pods.
                     let is_kubeadm = self.inventory.nodes.values().any(|node| node.apiserver.is_some());
                     let example = if is_kubeadm && from < to { ", as std/kubeadm-hops does" } else { "" };
-                    let text = format!("{} can go from v1.{from} to v1.{to}", server.describe());
-                    let fix = format!("bring all API servers to v1.{next} first{example}");
+                    let text = format!("{} can jump from v1.{from} to v1.{to}", server.describe());
+                    let fix = format!("move all API servers to v1.{next} first{example}");
                     let steps = [state.as_slice(), &[step]].concat();
                     judge.report(Law::OneMinorAtATime, step, &steps, text, &fix);
                 }
@@ -319,7 +319,7 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
                 && judge.plan.steps.iter().any(is_command_on_server)
             {
                 fix = format!(
-                    "if your own command upgrades {other}, put it into a task with `ensures apiserver(node)`; otherwise {fix}"
+                    "if your own command upgrades {other}, wrap it in a task with `ensures apiserver(node)`; otherwise {fix}"
                 );
             }
             let text = format!("{this} can be on v1.{minor} while {other} is on v1.{server_minor}");
@@ -345,16 +345,18 @@ fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &Order<'_>) ->
 fn fix(kind: Kind, is_newer: bool, goes_back: bool) -> &'static str {
     match (kind, is_newer) {
         (Kind::KubeProxy, _) if goes_back => {
-            "to go back to an older version, change kube-proxy before the API servers: `set kube-proxy version to=...`"
+            "in a downgrade, change kube-proxy before the API servers: `set kube-proxy version to=...`"
         }
         _ if goes_back => {
-            "to go back to an older version, change the API servers last, after all kubelets have restarted; to leave out hops that are done, use `hops(to=...)`"
+            "in a downgrade, change the API servers last, after all kubelets have restarted; to skip completed hops, use `hops(to=...)`"
         }
         (Kind::Kubelet, false) => {
             "upgrade the kubelets first, because they can be at most three minor versions older"
         }
-        (Kind::ApiServer, _) => "bring all API servers to one minor version before the next one",
-        _ => "upgrade all API servers first; to go back to an older version, change them last",
+        (Kind::ApiServer, _) => {
+            "upgrade all API servers to the same minor version before starting the next one"
+        }
+        _ => "upgrade all API servers first; in a downgrade, change them last",
     }
 }
 

@@ -102,7 +102,10 @@ pub fn own_values(plan: &Plan) -> Vec<String> {
             lines.push(format!("{text} for {} ({place}, {point})", names(&subjects)));
         }
         if values.len() > MOST {
-            lines.push(format!("and {} more from {place}; `kup plan --json` has all", values.len() - MOST));
+            lines.push(format!(
+                "and {} more from {place}; `kup plan --json` lists them all",
+                values.len() - MOST
+            ));
         }
     }
     lines

@@ -179,9 +179,9 @@ fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool],
     for (block, steps) in blocks.all() {
         for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
             branches[i] = InBranch::Unused(match blocks.can_change(block) {
-                true => "the steps to which it is attached have no work",
-                false if block.is_of_earlier_run => "no earlier run has left it unfinished",
-                false => "the playbook has no work",
+                true => "the steps it is attached to have nothing to do",
+                false if block.is_of_earlier_run => "no earlier run left it unfinished",
+                false => "the playbook has nothing to do",
             });
         }
     }
@@ -289,9 +289,9 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
         (false, Work::Done(note)) if !only_follows(step) => Work::Done(note),
         (false, _) if step.prepares => {
             let own: Vec<&str> = own_claims(step).map(|claim| &**claim).collect();
-            Work::Unused(format!("nothing after it needs {}", own.join(" or ")))
+            Work::Unused(format!("no later step needs {}", own.join(" or ")))
         }
-        (false, _) => Work::Unused(format!("nothing before it {}", changes(&step.follows))),
+        (false, _) => Work::Unused(format!("no earlier step {}", changes(&step.follows))),
     }
 }
 

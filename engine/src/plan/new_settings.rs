@@ -119,7 +119,7 @@ impl Edits {
             let id = ids.get(before.key.as_str()).copied();
             for (undo, set) in changed_fields(before, after, plans.only_own_settings)? {
                 let Some(id) = id.filter(|id| has_field(target.step(*id), before, undo, &set)) else {
-                    return Err(format!("another version of kup has planned `{}` differently", before.key));
+                    return Err(format!("another kup version planned `{}` differently", before.key));
                 };
                 let edit = shared.entry(format!("{undo:?} {set:?}"));
                 edit.or_insert(StepEdit { steps: Vec::new(), undo, set }).steps.push(id);
@@ -259,10 +259,10 @@ fn fixed_part(step: &Step, name: &str, new: &Value, only_own_settings: bool) -> 
         return Some(what);
     }
     if step.kind == Kind::Soak {
-        return Some("the length");
+        return Some("the duration");
     }
     let is_free = !step.is_custom() && (only_own_settings || step.prepares);
-    (step.can_change() && !is_free).then_some("the work")
+    (step.can_change() && !is_free).then_some("the effect")
 }
 
 fn fixed_value(value: &Value) -> Option<&'static str> {

@@ -173,7 +173,7 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
 
     if !inventory.excluded.is_empty() {
         out.push('\n');
-        line(out, 0, &format!("left out: {}", inventory.excluded.join(", ")));
+        line(out, 0, &format!("excluded: {}", inventory.excluded.join(", ")));
     }
     if !inventory.only.is_empty() {
         out.push('\n');
@@ -310,10 +310,10 @@ impl Stages<'_> {
         if let Some(question) = self.approvals.get(&gate) {
             let has_canaries = matches!(kind, Some(ScopeKind::Each(lanes)) if lanes.canary > 0);
             let when = match (has_canaries, self.deferred.contains(&gate)) {
-                (false, false) => "asks first",
-                (false, true) => "asks before the first work",
-                (true, false) => "asks after the canaries",
-                (true, true) => "asks before the first work after the canaries",
+                (false, false) => "needs approval",
+                (false, true) => "needs approval before the first change",
+                (true, false) => "needs approval after the canaries",
+                (true, true) => "needs approval before the first change after the canaries",
             };
             let words = question.split_whitespace().collect::<Vec<_>>().join(" ");
             line(out, depth, &format!("{when}: {words}"));
@@ -323,12 +323,12 @@ impl Stages<'_> {
     /// Writes a scope inside a stage: the heading that its kind needs, its gate and its content.
     fn inner(&self, out: &mut String, id: ScopeId, depth: usize) {
         match &self.plan.scope(id).kind {
-            ScopeKind::Each(lanes) if lanes.lanes.is_empty() => line(out, depth, "no lanes"),
+            ScopeKind::Each(lanes) if lanes.lanes.is_empty() => line(out, depth, "nothing selected"),
             ScopeKind::Each(lanes) => {
                 self.pace(out, lanes, depth);
                 self.windows_of_lanes(out, lanes, depth);
                 if let Some(question) = lanes.questions.first() {
-                    let text = format!("asks `{}` before each lane: yes goes last", question.task);
+                    let text = format!("checks `{}` before each one; matches go last", question.task);
                     line(out, depth, &text);
                 }
                 self.gate(out, Gate::Scope(id), depth);
@@ -406,7 +406,7 @@ impl Stages<'_> {
             let same = std::iter::from_fn(|| lanes.next_if(|(_, other, _)| *other == nameless));
             let same: Vec<&str> = same.map(|(name, ..)| name).collect();
             if !same.is_empty() {
-                line(out, depth, &format!("{}: as {first}", names(&same)));
+                line(out, depth, &format!("{}: same as {first}", names(&same)));
             }
         }
     }
@@ -437,18 +437,18 @@ fn order(lanes: &Lanes) -> String {
         n => text.push_str(&format!(", {n} canaries first")),
     }
     if lanes.soak > 0 {
-        text.push_str(&format!(" and {} of watching", Value::Duration(lanes.soak)));
+        text.push_str(&format!(", then a {} soak", Value::Duration(lanes.soak)));
     }
     text
 }
 
 /// The marks before the steps, and what they mean.
 const MARKS: [(&str, &str); 6] = [
-    ("+", "changes something"),
-    ("~", "may be needed, which is known only during the run"),
-    ("?", "runs, and finds out then what there is to do"),
-    ("=", "is done already, or is a check that has passed"),
-    ("!", "is a check that has passed with a warning"),
+    ("+", "makes a change"),
+    ("~", "may be needed, decided during the run"),
+    ("?", "is evaluated during the run"),
+    ("=", "is already done, or passed"),
+    ("!", "passed with a warning"),
     ("-", "is not needed"),
 ];
 
@@ -471,10 +471,10 @@ pub fn legend(plan: &Plan) -> String {
     let marks: Vec<String> = marks.map(|(mark, meaning)| format!("`{mark}` {meaning}")).collect();
     let mut out = String::new();
     if !marks.is_empty() {
-        line(&mut out, 0, &format!("marks: {}", marks.join("; ")));
+        line(&mut out, 0, &format!("legend: {}", marks.join("; ")));
     }
     if plan.steps.iter().any(|step| step.node.is_some()) {
-        line(&mut out, 0, "steps: `8 of 10` means that 8 of the node's 10 steps change something");
+        line(&mut out, 0, "steps: `8 of 10` means that 8 of the node's 10 steps make a change");
     }
     out
 }
@@ -482,7 +482,7 @@ pub fn legend(plan: &Plan) -> String {
 /// Returns the rows of a step. Each warning gets a separate row. `fails_now` is true for a check that fails before the run.
 fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
     let note = match &step.work {
-        Work::Runs if fails_now => "fails now, and runs again here".to_string(),
+        Work::Runs if fails_now => "currently fails; checked again at this point".to_string(),
         Work::Runs => String::new(),
         Work::Change { current, desired } => {
             let arrow = if desired.is_empty() { String::new() } else { format!("-> {desired}") };
@@ -515,23 +515,23 @@ fn summary(out: &mut String, plan: &Plan) {
     if !ends.is_empty() {
         let keys: Vec<&str> = ends.iter().map(|(id, _)| plan.step(*id).key.as_str()).collect();
         let first = if keys.len() > 1 { "the first of " } else { "" };
-        line(out, 0, &format!("no way back after {first}{}: {}", names(&keys), one_way_reasons(&ends)));
+        line(out, 0, &format!("no rollback after {first}{}: {}", names(&keys), one_way_reasons(&ends)));
     }
     if let Some(asks) = plan.approval_count() {
-        line(out, 0, &format!("{asks} on the way"));
+        line(out, 0, &format!("approvals: {asks}"));
     }
     let count = |is: fn(&Step) -> bool| plan.steps.iter().filter(|step| is(step)).count();
     let changes = plan.changes();
     let plural = if changes == 1 { "change" } else { "changes" };
     let maybe = match count(|s| s.maybe) {
         0 => String::new(),
-        maybe => format!("{maybe} maybe, "),
+        maybe => format!("{maybe} possible, "),
     };
     let checks = count(|s| s.work.is_wanted() && !s.changes() && !s.maybe);
     let done = count(|s| matches!(s.work, Work::Done(_)));
     let skipped = count(|s| matches!(s.work, Work::Unused(_) | Work::NotNeeded(_)));
     let counts =
-        format!("{changes} {plural}, {maybe}{checks} to look, {done} done already, {skipped} not needed");
+        format!("{changes} {plural}, {maybe}{checks} to check, {done} already done, {skipped} not needed");
     line(out, 0, &counts);
 }
 

@@ -62,7 +62,7 @@ impl Finding {
         for (at, warning) in warnings.iter().enumerate() {
             let is_last = warnings.get(at + 1).is_none_or(|next| next.hint != warning.hint);
             if is_last && !warning.hint.is_empty() {
-                sentences.push(format!("{}. To do: {}", warning.message(), warning.hint));
+                sentences.push(format!("{}. Fix: {}", warning.message(), warning.hint));
             } else {
                 sentences.push(warning.message());
             }

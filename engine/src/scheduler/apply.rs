@@ -494,7 +494,7 @@ impl State {
                 StepState::Undoing => StepState::UndoFailed,
                 other => other,
             };
-            self.set(id, state).skipped_by = Some(format!("{node} was left out by {by}{why}"));
+            self.set(id, state).skipped_by = Some(format!("{node} was excluded by {by}{why}"));
             self.forget_failure(plan, id);
         }
     }

@@ -153,7 +153,7 @@ impl Scheduler {
         if expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..))) {
             return line.push_value(&text).map_err(|why| {
                 Failure::last(format!("the result of an earlier step must be quoted, but {why}"))
-                    .with_hint("put it between double quotes, or use it as a separate word")
+                    .with_hint("put it in double quotes, or use it as a separate word")
             });
         }
         line.push_text(&text);

@@ -99,7 +99,7 @@ impl State {
     fn add_redo(&mut self, plan: &Plan, id: StepId) {
         self.redo.insert(id);
         if let Some(node) = self.left_out_node(plan, id) {
-            self.step_mut(id).skipped_by.get_or_insert(format!("{node} was left out"));
+            self.step_mut(id).skipped_by.get_or_insert(format!("{node} was excluded"));
         }
     }
 

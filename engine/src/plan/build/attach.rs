@@ -175,7 +175,7 @@ impl<'p> Draft<'p> {
 
             if is_match && node.is_none() && attachment.uses(Attachment::NODE) {
                 let text = format!("`{}` uses `node`, but matches a step without a node", attachment.text);
-                let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
+                let hints = ["add `where name in nodes`, so that it matches only steps that run on a node"];
                 self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
                 let found = self.with_lines(Match::new(index, attachment, frame), stage.is_some());

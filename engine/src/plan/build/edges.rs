@@ -78,6 +78,12 @@ fn refuse_cycle(draft: &mut Draft<'_>) {
             Vertex::Open(id) | Vertex::Close(id) => &plan.scope(id).key,
         };
         let text = format!("`{name}` waits for itself");
-        draft.find(plan_error(code::K0604, None, text, "", &["look at the `after` of the stages"]));
+        draft.find(plan_error(
+            code::K0604,
+            None,
+            text,
+            "",
+            &["check the stages' `after` clauses for a cycle"],
+        ));
     }
 }

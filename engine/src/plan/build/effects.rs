@@ -327,7 +327,7 @@ impl<'p> Draft<'p> {
                 && let Some(other) = replacement(&uses)
             {
                 let text = uses[0].text.trim_start_matches("set ");
-                let line = format!("{text} is replaced by {}", self.program.attachments[other].place);
+                let line = format!("{text} is overridden by {}", self.program.attachments[other].place);
                 self.plan.attachments[attachment].replaced.push(line);
             }
 
@@ -370,7 +370,7 @@ fn idle_line(
     if let Some(first) = ignored.first() {
         let subjects: IndexSet<String> = ignored.iter().map(|used| used.subject()).collect();
         let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
-        let text = format!("`{}` changes no step of {}", first.text, names(&subjects));
+        let text = format!("`{}` affects no step for {}", first.text, names(&subjects));
         let error = error(text, &[hint_for_ignored(program, effects, first, applies_somewhere)]);
         return Some(IdleLine { error, is_about_a_node: first.node.is_some() });
     }
@@ -381,14 +381,15 @@ fn idle_line(
     // The line applies nowhere. Explain this with the point at which it came closest.
     let used = uses.iter().max_by_key(|used| used.outcome.get())?;
     let (cause, hint) = match used.line {
-        Line::Window => {
-            ("its point changes nothing".to_string(), "only changes wait for a window; remove the line")
-        }
+        Line::Window => (
+            "its attachment point makes no changes".to_string(),
+            "only changes wait for a window; remove the line",
+        ),
         Line::Approve if attachment.point == Point::Workers => (
-            "it asks after the canaries, and no node comes after them".to_string(),
+            "it asks after the canaries, and no nodes follow them".to_string(),
             "`at outage where worker` asks before each worker, and `at stage NAME` before a stage",
         ),
-        _ => ("its point has no step".to_string(), "remove the line, or choose another point"),
+        _ => ("its attachment point has no steps".to_string(), "remove the line, or choose another point"),
     };
     let text = format!("`{}` has no effect, because {cause}", used.text);
     Some(IdleLine { error: error(text, &[hint.to_string(), ALLOW.to_string()]), is_about_a_node: false })
@@ -403,13 +404,12 @@ fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_el
         Line::Set(index) => {
             let place = place_of_setting(program, effects, attachment.settings[index].0);
             if applies_elsewhere && used.node.is_some() {
-                return format!("add a `where` that leaves these nodes out, such as `where worker`; {place}");
+                return format!("add a `where` that excludes these nodes, such as `where worker`; {place}");
             }
             place
         }
         Line::Timeout if recovery_point.as_ref() == Some(&attachment.point) => {
-            "this step waits as long as its applications make progress; write `set recovery_timeout=TIME`"
-                .into()
+            "this step waits as long as its workloads make progress; use `set recovery_timeout=TIME`".into()
         }
         Line::Window => {
             "a block inside this point has its own `window`; attach the window to this block, or `at outage`"
@@ -427,10 +427,10 @@ fn place_of_setting(program: &Program, effects: &Effects, id: u32) -> String {
     let param = program.param(id);
     let name = &param.name;
     if param.role == Some(ParamRole::Window) {
-        return "write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string();
+        return "use `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string();
     }
     if program.run_settings.contains(&id) {
-        return format!("a node that is drained has one `{name}` in the whole run; set it once, `at outage`");
+        return format!("a drained node uses the same `{name}` for the whole run; set it once, `at outage`");
     }
 
     let readers = effects.readers.borrow();
@@ -439,7 +439,7 @@ fn place_of_setting(program: &Program, effects: &Effects, id: u32) -> String {
         stages.push(format!("`at stage {stage}`"));
     }
     if stages.is_empty() {
-        return format!("no step of this plan reads `{name}`; remove the line");
+        return format!("no step in this plan uses `{name}`; remove the line");
     }
-    format!("for all nodes, `{name}` has an effect {}", stages.join(" and "))
+    format!("for all nodes, `{name}` takes effect {}", stages.join(" and "))
 }

@@ -141,12 +141,12 @@ impl<'p> Draft<'p> {
             None if own.approve.is_some() && !self.has_begun(around) => self.hold(gate, policies),
             None => {}
             Some(_) if self.has_begun(around) => {
-                let text = "kup always completes a node that it has started, so this window has no effect";
+                let text = "kup always finishes a node once it has started, so this window has no effect";
                 let hints = [
-                    "move the `window` to the start of the `each`, of its stage or of the playbook",
+                    "move the `window` to the top of the `each`, the stage or the playbook",
                     "in an extension, write `at outage where CONDITION { window ... }`",
                 ];
-                self.find(plan_error(code::K0607, Some(span), text, "inside the lane of a node", &hints));
+                self.find(plan_error(code::K0607, Some(span), text, "inside a node's lane", &hints));
             }
             Some(_) => self.hold(gate, policies),
         }
@@ -170,7 +170,7 @@ impl<'p> Draft<'p> {
             if self.is_too_large() {
                 let text = format!("the plan has more than {LARGEST} steps and blocks");
                 let hints = [
-                    "run the playbook for fewer nodes at once, or look for tasks that call others many times",
+                    "run the playbook on fewer nodes at a time, or look for tasks that call other tasks many times",
                 ];
                 self.find(plan_error(code::K0609, None, text, "", &hints));
                 return;
@@ -307,9 +307,9 @@ impl<'p> Draft<'p> {
             return None;
         }
         if step.policy.undo.is_some() {
-            let text = format!("`{}` is made of steps, each with its own undo", task.name);
+            let text = format!("`{}` consists of steps that each have their own undo", task.name);
             let hints = ["put the `undo` block after the step that it undoes"];
-            self.find(plan_error(code::K0602, Some(step.span), text, "made of steps", &hints));
+            self.find(plan_error(code::K0602, Some(step.span), text, "consists of steps", &hints));
         }
 
         // A task that is made of steps gets its own scope.
@@ -448,8 +448,8 @@ impl<'p> Draft<'p> {
         if let Some(name) = &node
             && !self.cluster.inventory.nodes.contains_key(name)
         {
-            let text = format!("there is no node `{name}`");
-            let hints = ["`kup plan` lists the nodes it knows"];
+            let text = format!("unknown node `{name}`");
+            let hints = ["`kup plan` lists the known nodes"];
             self.find(plan_error(code::K0603, Some(call.span), text, "not in the inventory", &hints));
         }
         node
@@ -548,7 +548,7 @@ impl<'p> Draft<'p> {
 /// Returns the diagnostic for a task that calls itself.
 pub(super) fn too_deep(task: &Task, span: Span) -> Diagnostic {
     let text = format!("`{}` calls itself, or is nested too deeply", task.name);
-    plan_error(code::K0601, Some(span), text, "called once more", &[])
+    plan_error(code::K0601, Some(span), text, "called again here", &[])
 }
 
 /// Returns the node of a step: its parameter `node` or `on`. The local host does not count as a node.

@@ -20,8 +20,8 @@ pub(crate) fn refuse_missing_facts(value: &Expr, ty: &Type, env: &Env<'_>) -> Re
     }
     match missing_fact(value, env) {
         Some((fact, of)) => {
-            let text = format!("the node has no known `{fact}`");
-            let hints = ["use the fact of another node, or leave out the nodes without it"];
+            let text = format!("the node's `{fact}` is unknown");
+            let hints = ["read the fact from another node, or exclude the nodes that do not have it"];
             Err(plan_error(code::K0610, Some(of.span), text, "this would be `none`", &hints))
         }
         None => Ok(()),

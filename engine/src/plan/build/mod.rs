@@ -151,7 +151,7 @@ fn leave_out_snapshots_for_others(
     let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
     if build(program, &all_nodes, params).is_ok_and(|whole| whole.steps.iter().any(needs)) {
         for step in plan.steps.iter_mut().filter(|step| saves(step)) {
-            step.work = Work::NotNeeded("only the nodes that `--only` leaves out need it".to_string());
+            step.work = Work::NotNeeded("not needed for the nodes selected by `--only`".to_string());
         }
     }
 }
@@ -350,8 +350,8 @@ impl<'p> Draft<'p> {
             for set in std::mem::take(&mut self.plan.unmatched) {
                 let text = "no node matches, so the playbook has nothing to do";
                 let hints =
-                    ["compare the condition with the facts of the nodes: `kubectl get nodes --show-labels`"];
-                self.find(plan_error(code::K0608, Some(set), text, "no node", &hints));
+                    ["compare the condition with the actual nodes: `kubectl get nodes --show-labels`"];
+                self.find(plan_error(code::K0608, Some(set), text, "matches no node", &hints));
             }
         }
         if self.findings.is_empty() { Ok(self.plan) } else { Err(self.findings) }

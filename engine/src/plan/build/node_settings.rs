@@ -59,14 +59,9 @@ pub(super) fn spread(
             "`set {name}={value}` for some nodes would run without these steps: {}",
             steps.join(", ")
         );
-        let hint = format!("give `{name}` this value for the whole run, and choose the nodes with `--only`");
-        let error = plan_error(
-            code::K0905,
-            Some(set.span),
-            text,
-            "this would have only a part of its effect",
-            &[&hint],
-        );
+        let hint = format!("set `{name}` for the whole run, and select the nodes with `--only`");
+        let error =
+            plan_error(code::K0905, Some(set.span), text, "this would only partly take effect", &[&hint]);
         plan.idle_lines.push(IdleLine { error, is_about_a_node: true });
     }
 }

@@ -66,6 +66,6 @@ fn needs_result(call: &Call, task: &Task) -> Diagnostic {
 }
 
 fn too_complex(call: &Call, text: String) -> Diagnostic {
-    let hints = ["kup asks this before each lane, so use only commands or a script, and `gives`"];
-    plan_error(code::K0606, Some(call.span), text, "asked for an order", &hints)
+    let hints = ["kup evaluates this before each lane, so use only commands or a script, and `gives`"];
+    plan_error(code::K0606, Some(call.span), text, "used to order the lanes", &hints)
 }

@@ -41,7 +41,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             let text =
                 format!("this reads the `{fact}` of {node}, but `{verb}` changes it earlier in the plan");
             let hints = [
-                "kup evaluates this when it makes the plan, before any step runs",
+                "kup evaluates this at plan time, before any step runs",
                 "use a fact that no step changes, or a second playbook that runs after this one",
             ];
             findings.push(plan_error(code::K0605, Some(read.span), text, "evaluated before the run", &hints));

@@ -12,7 +12,7 @@ use crate::inventory::Inventory;
 use crate::plan::{Attachment, Plan};
 
 pub(super) const ALLOW: &str =
-    "if this is right for some clusters, add `allow no-match \"reason\"` to its block";
+    "if this is expected on some clusters, add `allow no-match \"reason\"` to its block";
 
 /// Returns an error for each attachment that matches nothing in a plan, and for each of their lines without an effect. `params`
 /// are the values of the plan's parameters.
@@ -74,7 +74,7 @@ fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inv
     }
     let hints: Vec<String> = facts.into_iter().filter_map(|fact| values_of(fact, inventory)).collect();
     let hints: Vec<&str> = hints.iter().map(String::as_str).chain([ALLOW]).collect();
-    plan_error(code::K0902, span, format!("`{text}` matches no node"), "the condition never holds", &hints)
+    plan_error(code::K0902, span, format!("`{text}` matches no node"), "the condition is never true", &hints)
 }
 
 /// Returns a sentence with the first values that the nodes have for a fact.

@@ -15,7 +15,7 @@ use crate::claim::{Claim, Name};
 use crate::plan::{Plan, Step, StepId};
 
 /// Why a step has no work if the cluster already has a newer version.
-pub(super) const SURPASSED: &str = "a newer version is there already";
+pub(super) const SURPASSED: &str = "a newer version is already installed";
 
 /// Returns for each step the previous one that does the same with another version: the same verb on the same node, with
 /// the same other arguments. An upgrade over several minor versions has such steps.

@@ -51,7 +51,7 @@ impl Scheduler {
             self.run.reason.clone_from(&reason);
             self.stop_after_lanes(
                 StopCause::Guard,
-                "the budget for harm".to_string(),
+                "the downtime limit".to_string(),
                 AfterStop::Pause(reason),
             );
         }

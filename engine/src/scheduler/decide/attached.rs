@@ -14,7 +14,7 @@ impl Scheduler {
         }
 
         if self.plan.is_repeated_point(block, |id| self.is_part_of_run(id)) {
-            return Some(format!("an earlier step has taken {} out of service", block.subject));
+            return Some(format!("an earlier step already took {} out of service", block.subject));
         }
         None
     }
@@ -52,7 +52,7 @@ impl Scheduler {
             return Some(format!("{node} is not a canary"));
         }
         let is_idle = block.is_after && block.before.is_none() && !self.state.scope(lane).changed;
-        is_idle.then(|| format!("nothing has changed on {node}, so it is not a canary"))
+        is_idle.then(|| format!("nothing changed on {node}, so it is not a canary"))
     }
 
     /// Returns a step that cannot run after its turn, although other steps of its attached block must: its `when` was decided

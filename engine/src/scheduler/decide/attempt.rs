@@ -288,7 +288,7 @@ impl Scheduler {
             OnFailure::Continue(budget) => {
                 let failed = self.state.failures(&plan);
                 AfterStop::Pause(format!(
-                    "{reason}; {failed} lanes have failed, the playbook allows {budget}"
+                    "{reason}; {failed} failed so far, and the playbook allows {budget}"
                 ))
             }
         };

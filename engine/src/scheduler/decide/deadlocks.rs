@@ -70,7 +70,8 @@ impl Scheduler {
         for step in hopeless {
             let attempt = self.cancel(step);
             let reason = &self.state.step(step).reason;
-            let failure = Failure::last("the run stops, and the drain cannot succeed").waiting_for(reason);
+            let failure =
+                Failure::last("the run is stopping, and the drain cannot finish").waiting_for(reason);
             self.step_failed(step, attempt, failure);
             self.undo_failed_step(step);
         }

@@ -6,7 +6,7 @@ use crate::plan::{StepId, service};
 use crate::scheduler::Scheduler;
 
 /// Why such a preparation is skipped.
-pub(super) const DEFERRED: &str = "no step needs it so far";
+pub(super) const DEFERRED: &str = "no step needs it yet";
 
 impl Scheduler {
     /// Returns whether a step can wait until a later step needs it.

@@ -117,12 +117,7 @@ impl Scheduler {
         let steps: Vec<StepId> = plan.ids().filter(|id| plan.lane_of(plan.step(*id).scope) == lane).collect();
         if steps.iter().all(|id| plan.step(*id).only_downloads()) {
             for id in steps {
-                self.skip(
-                    id,
-                    POSTPONER.to_string(),
-                    format!("{node} does not answer, so it comes last"),
-                    None,
-                );
+                self.skip(id, POSTPONER.to_string(), format!("{node} is unreachable, so it goes last"), None);
             }
         }
     }

@@ -84,7 +84,7 @@ impl Scheduler {
 
     /// Handles the refusal of an approval.
     pub(super) fn refused(&mut self, gate: Gate, by: String, when: String, why: String) {
-        let reason = format!("{by} refused: {}", self.question(gate));
+        let reason = format!("{by} declined: {}", self.question(gate));
         self.emit(Event::ApprovalRefused { gate, by: by.clone(), when });
         if self.is_going() {
             self.stop(by, why, AfterStop::Pause(reason));

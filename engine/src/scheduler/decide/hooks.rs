@@ -179,7 +179,7 @@ impl Scheduler {
         };
 
         let name = format!("`on {}`", self.plan.hooks[fired.hook as usize].text);
-        let reason = format!("{name} says stop: {why}");
+        let reason = format!("{name} stopped the run: {why}");
         match (self.run.ending, self.state.mode) {
             // The run would have succeeded, but it pauses instead. A resumed run starts the hook again.
             (Some(Outcome::Done), Mode::Going) => {

@@ -43,7 +43,7 @@ impl Scheduler {
         match regression {
             None => self.run.last_checkpoint = LastCheckpoint::Passed,
             Some(reason) if self.is_going() => {
-                self.stop("the last checkpoint".to_string(), String::new(), AfterStop::Pause(reason));
+                self.stop("the final checkpoint".to_string(), String::new(), AfterStop::Pause(reason));
             }
             Some(_) => {}
         }

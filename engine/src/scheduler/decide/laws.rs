@@ -29,10 +29,11 @@ const POLL_INTERVAL: u64 = 15_000;
 const MAX_WAIT: u64 = 5 * 60 * 1000;
 
 /// The note of a step that starts although the API did not answer. Some steps repair an API, so kup cannot wait for it.
-const UNJUDGED: &str = "an answer of the API; without one, kup starts the step and cannot check all laws";
+const UNJUDGED: &str =
+    "a response from the API server; without one, the step starts with some safety rules unchecked";
 
 /// The hint for an undo that would break a law about versions.
-const OTHER_VERSIONS: &str = "the cluster has other versions than this run has left; `kup doc roll-back` has the playbooks that choose a version";
+const OTHER_VERSIONS: &str = "the cluster's versions have changed since this run; to downgrade to a specific version, see `kup doc roll-back`";
 
 /// The state of the cluster, and the steps that wait for it.
 #[derive(Clone, Debug, Default)]
@@ -252,7 +253,7 @@ impl Scheduler {
                 Verdict::Starts => self.start_work(id, step.attempt, step.work),
                 Verdict::StartsWithout(missing) => {
                     let node = self.plan.step(id).node.clone();
-                    self.emit(Event::Warned { node, text: format!("kup lacked {missing}") });
+                    self.emit(Event::Warned { node, text: format!("kup did not get {missing}") });
                     self.waiting(id, step.attempt, missing.into());
                     self.start_work(id, step.attempt, step.work);
                 }
@@ -400,7 +401,7 @@ impl Scheduler {
             && let Some(Step { key, action, .. }) = self.skipped_upgrade(node)
         {
             found.fix =
-                format!("`{key}` was skipped: do its work on {node} yourself (`{action}`), then: kup resume");
+                format!("`{key}` was skipped: perform `{action}` on {node} manually, then run `kup resume`");
         }
         Some(found)
     }

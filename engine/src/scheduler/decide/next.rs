@@ -85,7 +85,7 @@ impl Scheduler {
             }
             Err(failure) => {
                 let reason = format!(
-                    "cannot evaluate `when {}`: {}; leave out its steps with `kup skip`, or end the run with `kup abort`",
+                    "cannot evaluate `when {}`: {}; skip its steps with `kup skip`, or abort the run with `kup abort`",
                     branch.text, failure.message
                 );
                 self.stop(format!("`when {}`", branch.text), String::new(), AfterStop::Pause(reason));
@@ -133,7 +133,7 @@ impl Scheduler {
             Work::Runs | Work::Change { .. } if self.looks_at_no_change(id) => {
                 self.emit(Event::StepSkipped {
                     step: id,
-                    reason: "nothing before it has changed anything".to_string(),
+                    reason: "no earlier step changed anything".to_string(),
                 });
             }
             // The state may have changed since the plan was made, so the step is probed again.
@@ -249,14 +249,14 @@ impl Scheduler {
         let first = self.plan.scope(*lanes.first()?);
 
         let (who, keep) = match lanes.len() {
-            1 => (format!("`{}` failed", first.key), " and keeps its place"),
-            n => (format!("{n} lanes failed, `{}` first", first.key), ", and keep their places"),
+            1 => (format!("`{}` failed", first.key), " and still counts"),
+            n => (format!("`{}` and {} more failed", first.key, n - 1), " and still count"),
         };
 
         let Some((_, size)) = full else { return Some(format!("{who}, and no other step can start")) };
         let other = if matches!(first.kind, ScopeKind::Lane { is_node: true, .. }) { "node" } else { "lane" };
         Some(format!(
-            "{who}{keep} in the batch of {size}, so no other {other} can start; \
+            "{who}{keep} against the batch size of {size}, so no other {other} can start; \
              fix the cause and run `kup resume`, or use a larger `batch` for workers in a new run"
         ))
     }

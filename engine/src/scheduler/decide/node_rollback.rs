@@ -160,7 +160,7 @@ impl Scheduler {
     }
 
     fn unfinished_node_rollback(&self) -> String {
-        format!("the rollback of {} is not complete", self.node_in_rollback().unwrap_or_default())
+        format!("the rollback of {} is incomplete", self.node_in_rollback().unwrap_or_default())
     }
 
     /// Starts the next undo of the node, in a run that has stopped. Returns false if the run need not wait for one.
@@ -186,8 +186,10 @@ impl Scheduler {
         let complete = self.undos_of_node(&node).is_empty();
         if complete {
             self.set_pause_reason(match self.end_of_way_back_of(&node) {
-                Some(end) => format!("{node} is rolled back; `{}` stays", self.plan.step(end).short_text()),
-                None => format!("{node} is rolled back"),
+                Some(end) => {
+                    format!("{node} was rolled back, except for `{}`", self.plan.step(end).short_text())
+                }
+                None => format!("{node} was rolled back"),
             });
         }
         self.run.has_queued_node = false;

@@ -187,7 +187,7 @@ impl Scheduler {
                 self.skip(
                     id,
                     KUP.to_string(),
-                    format!("{node} is gone from the cluster"),
+                    format!("{node} is no longer in the cluster"),
                     Some(node.to_string()),
                 );
             }

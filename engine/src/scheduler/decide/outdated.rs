@@ -106,7 +106,7 @@ impl Scheduler {
             if step.can_change() && !step.prepares {
                 step.work = Work::Done(Note::default());
             } else if step.prepares || follows_change || step.tested_node().is_some() {
-                step.work = Work::Unused("a person has done the work on this node".to_string());
+                step.work = Work::Unused("already done manually on this node".to_string());
             }
         }
     }

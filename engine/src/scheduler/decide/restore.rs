@@ -176,8 +176,10 @@ impl Scheduler {
             && let AfterStop::Pause(reason) = &mut self.run.after_stop
         {
             let node = step.node.as_deref().unwrap_or_default();
-            reason
-                .push_str(&format!("; kup has undone `{}`, so the servers of {node} run", step.short_text()));
+            reason.push_str(&format!(
+                "; kup undid `{}`, so the control plane components on {node} are running",
+                step.short_text()
+            ));
         }
     }
 }

@@ -166,15 +166,15 @@ impl Scheduler {
         let step = self.plan.step(wait);
         let Some(node) = self.state.replays.waits.get(&wait) else { return failure };
         let problem = if !step.is_health_wait() {
-            format!("this wait does not pass on {node} after the undo")
+            format!("this wait fails on {node} after the undo")
         } else if self.state.out_of_service.is_kept_out(node) {
             format!("{node} is not healthy, so it stays cordoned")
         } else {
             format!("{node} is not healthy after the undo")
         };
 
-        let skip = Remedy::Skip { step: step.key.clone(), why: "checked by hand".to_string() };
-        let hint = format!("repair {node} and repeat the rollback, or first skip this wait with ");
+        let skip = Remedy::Skip { step: step.key.clone(), why: "checked manually".to_string() };
+        let hint = format!("repair {node} and retry the rollback, or skip this wait first with ");
         let explained =
             Failure::last(problem).because(failure.reason()).with_hint(Advice::new(&hint, skip, ""));
         Failure { timed_out: failure.timed_out, ..explained }

@@ -63,7 +63,7 @@ impl Scheduler {
 
     /// Takes over the run without starting any step. This also repeats an interrupted undo.
     pub(super) fn stop_for_step_rollback(&mut self, step: StepId, by: String, why: String) {
-        let reason = format!("the rollback of `{}` is not complete", self.plan.step(step).short_text());
+        let reason = format!("the rollback of `{}` is incomplete", self.plan.step(step).short_text());
         let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
         self.activate(by, why, false);
         self.run.has_undone_step = self.state.step(step).state == StepState::Undoing;
@@ -76,7 +76,7 @@ impl Scheduler {
         if self.state.step(step).state == StepState::Undone {
             if let AfterStop::Pause(reason) = &mut self.run.after_stop {
                 let addon = self.plan.step(step).short_text();
-                *reason = format!("`{addon}` is undone; correct or skip it before you resume");
+                *reason = format!("`{addon}` was undone; fix or skip it before you resume");
             }
             return false;
         }

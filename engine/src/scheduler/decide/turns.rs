@@ -203,10 +203,10 @@ impl Scheduler {
             }
             Err(failure) => {
                 let task = self.plan.question(lane).map_or("", |question| question.task.as_str());
-                let what = format!("`{task}` of `{}`", self.plan.scope(lane).key);
+                let what = format!("`{task}` for `{}`", self.plan.scope(lane).key);
                 let said = [failure.message.as_str(), failure.output.trim()].join(": ");
                 let said = said.trim_end_matches(": ");
-                let reason = format!("the order is unknown, because {what} failed: {said}");
+                let reason = format!("cannot determine the order, because {what} failed: {said}");
                 self.stop(what, String::new(), AfterStop::Pause(reason));
             }
         }

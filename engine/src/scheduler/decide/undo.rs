@@ -352,7 +352,7 @@ impl Scheduler {
     pub(super) fn undo_node_gone(&mut self, step: StepId, attempt: u32) {
         if self.is_undoing(step, attempt) {
             let node = self.plan.step(step).node.clone().unwrap_or_default();
-            let why = format!("{node} has left the cluster, so there is nothing to undo there");
+            let why = format!("{node} has left the cluster, so there is nothing to undo");
             self.emit(Event::StepWaived { step, by: KUP.to_string(), why, gone: Some(node.to_string()) });
             self.end_undo(step, Event::UndoDone { step });
         }

@@ -13,7 +13,7 @@ use crate::plan::{Plan, StepId, Work, service, unplanned_steps};
 use crate::scheduler::{Scheduler, StepState};
 
 /// Why a preparation is skipped although its probe has found work.
-const UNUSED: &str = "nothing after it changes";
+const UNUSED: &str = "no later step makes a change";
 
 impl Scheduler {
     /// Handles a probe that has found work although the plan expected none. The step gets this work, with its
@@ -27,14 +27,14 @@ impl Scheduler {
 
         // These steps have had their turn, but must run before the work.
         let first = self.steps_to_catch_up(step, &steps);
-        let found = format!("`{}` has work that the plan did not show", self.plan.step(step).key);
+        let found = format!("`{}` needs a change that was not in the plan", self.plan.step(step).key);
         if let Some(undecided) = self.undecided_attached_step(&steps) {
             self.run.abandoned.insert(step);
             let reason = format!(
-                "{found}, but the `when` around the attached step `{}` was decided without it; end the run with `kup abort`, and start a new one",
+                "{found}, but the `when` around the attached step `{}` was decided without it; run `kup abort` and start a new run",
                 self.plan.step(undecided).key
             );
-            return self.stop("unplanned work".to_string(), String::new(), AfterStop::Pause(reason));
+            return self.stop("an unplanned change".to_string(), String::new(), AfterStop::Pause(reason));
         }
 
         let event =
@@ -43,7 +43,7 @@ impl Scheduler {
         if let Some(Violation { law, text, .. }) = self.new_violation(&event) {
             self.run.abandoned.insert(step);
             let reason = format!(
-                "{found}, and this breaks the law {}: {text}; leave the step out with `kup skip`, or end the run with `kup abort`",
+                "{found}, which violates the safety rule {}: {text}; skip the step with `kup skip`, or abort the run with `kup abort`",
                 law.name()
             );
             return self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
@@ -51,8 +51,8 @@ impl Scheduler {
 
         // The stop comes first in the journal. After a crash between both events, the run pauses once more instead of never.
         if self.plan.files.are_fixed {
-            let reason = format!("{found}; `kup resume` does this work, and `kup skip` leaves it out");
-            self.stop("unplanned work".to_string(), String::new(), AfterStop::Pause(reason));
+            let reason = format!("{found}; apply it with `kup resume`, or skip it with `kup skip`");
+            self.stop("an unplanned change".to_string(), String::new(), AfterStop::Pause(reason));
         }
         self.emit(event);
     }
