@@ -10,7 +10,7 @@ use crate::hinted::Hinted;
 
 /// How to renew the certificates of a cluster that kup cannot reach.
 /// <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-certs/#manual-certificate-renewal>
-const RENEW: &str = "kup needs the API, so renew the certificates by hand, on one control plane node after another: run `kubeadm certs \
+const RENEW: &str = "kup needs the API server, so renew the certificates manually, one control plane node at a time: run `kubeadm certs \
     renew all`, move the files out of /etc/kubernetes/manifests for 20 seconds, and move them back. Then copy \
     /etc/kubernetes/admin.conf to your kubeconfig. k3s and RKE2 renew their certificates when they restart";
 
@@ -24,7 +24,7 @@ pub fn wrong_dates(error: &str) -> Option<Hinted> {
         return Some(Hinted::new(format!("its certificate expired on {end}"), RENEW));
     }
     let start = time_after("certificate is not valid before ")?;
-    let hint = "compare the clock of this machine with those of the control plane nodes";
+    let hint = "check for clock skew between this machine and the control plane nodes";
     Some(Hinted::new(format!("its certificate is not valid before {start}"), hint))
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn expired_client(pem: &str, now: Timestamp) -> Option<Hinted> {
     let (user, end) = read(pem).filter(|(_, end)| *end <= now)?;
     let user = user.escape_debug();
     let message = format!(
-        "the client certificate of `{user}` in the kubeconfig expired on {}",
+        "the client certificate for `{user}` in the kubeconfig expired on {}",
         end.strftime("%Y-%m-%d")
     );
     let hint = "get a new kubeconfig: an upgrade renews /etc/kubernetes/admin.conf on the control plane nodes, but not its copies. If \

@@ -72,7 +72,7 @@ impl NotText {
     pub fn hint(&self) -> &'static str {
         match self {
             NotText::Encoding(_) => "save the file as UTF-8",
-            NotText::Conflict(_) => "keep one side of the conflict, and remove the lines with its markers",
+            NotText::Conflict(_) => "keep one side of the conflict, and remove the conflict markers",
         }
     }
 
@@ -87,7 +87,7 @@ impl fmt::Display for NotText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NotText::Encoding(why) => write!(f, "is not text: {why}"),
-            NotText::Conflict(line) => write!(f, "has a merge conflict of Git in line {line}"),
+            NotText::Conflict(line) => write!(f, "has a Git merge conflict at line {line}"),
         }
     }
 }
@@ -140,7 +140,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, String> {
         let valid = if rest.len().is_multiple_of(2) { String::from_utf16(&units).ok() } else { None };
         valid.ok_or_else(|| {
             let line = String::from_utf16_lossy(&units).split('\u{fffd}').next().map_or(1, lines);
-            format!("line {line} is not UTF-16, as its first bytes say")
+            format!("line {line} is not valid UTF-16, despite the byte order mark")
         })
     };
     match bytes.as_slice() {
@@ -152,7 +152,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, String> {
     if bytes.contains(&0) {
         let before = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
         let line = lines(&String::from_utf8_lossy(before));
-        return Err(format!("line {line} contains a zero byte"));
+        return Err(format!("line {line} contains a NUL byte"));
     }
     String::from_utf8(bytes).map_err(|error| {
         let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
@@ -180,11 +180,11 @@ mod tests {
         assert_eq!(text(marked([0xfe, 0xff], wide("a: 😀", u16::to_be_bytes))), Ok("a: 😀".to_string()));
         assert_eq!(text("\u{feff}a\rb\r".into()), Ok("a\nb\n".to_string()));
         assert_eq!(text(b"a: 1\nb: \xfc\n".to_vec()), Err("line 2 is not UTF-8".to_string()));
-        assert_eq!(text(wide("a", u16::to_le_bytes)), Err("line 1 contains a zero byte".to_string()));
+        assert_eq!(text(wide("a", u16::to_le_bytes)), Err("line 1 contains a NUL byte".to_string()));
         let torn = marked([0xff, 0xfe], [wide("a\n", u16::to_le_bytes), vec![0]].concat());
         assert!(text(torn).unwrap_err().contains("is not UTF-16"));
         let half = marked([0xff, 0xfe], wide("a\n", u16::to_le_bytes).into_iter().chain([0, 0xd8]).collect());
-        assert_eq!(text(half), Err("line 2 is not UTF-16, as its first bytes say".to_string()));
+        assert_eq!(text(half), Err("line 2 is not valid UTF-16, despite the byte order mark".to_string()));
     }
 
     #[test]

@@ -52,26 +52,24 @@ pub fn advice(hosts: &[(&Obstacle, &str)]) -> Vec<String> {
 fn hint(obstacle: &Obstacle, commands: &[&str]) -> String {
     let first = commands[0];
     match obstacle {
-        Obstacle::NoAnswer => format!("try `{first} true` from here"),
+        Obstacle::NoAnswer => format!("try `{first} true` from this machine"),
         Obstacle::UnknownName => {
-            "add the name to your DNS, or give it a `HostName` in your ssh configuration".to_string()
+            "add the name to DNS, or set a `HostName` for it in your SSH config".to_string()
         }
         Obstacle::Login { takes_password: true } => {
             let install = for_each(commands, "ssh-copy-id", "");
-            format!("kup logs in only with a key, so install yours: `{install}`")
+            format!("kup supports only key-based SSH authentication; install your key: `{install}`")
         }
         Obstacle::Login { takes_password: false } => {
-            format!(
-                "load the key of this user with `ssh-add FILE`; `{first} true` must work without a question"
-            )
+            format!("load this user's SSH key with `ssh-add FILE`; `{first} true` must work without a prompt")
         }
         Obstacle::UnknownKey => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");
-            format!("connect once, and compare the fingerprint that ssh shows: `{connect}`")
+            format!("connect once and verify the host key fingerprint: `{connect}`")
         }
         Obstacle::ChangedKey { forget } => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");
-            format!("only if the host was reinstalled, replace its key: `{forget} && {connect}`")
+            format!("replace the host key only if the host was reinstalled: `{forget} && {connect}`")
         }
     }
 }
@@ -103,9 +101,9 @@ mod tests {
         ];
 
         let expected = [
-            "kup logs in only with a key, so install yours: \
+            "kup supports only key-based SSH authentication; install your key: \
              `for host in ops@a ops@c; do ssh-copy-id -F 'my config' $host; done`",
-            "try `ssh -F 'my config' ops@b true` from here",
+            "try `ssh -F 'my config' ops@b true` from this machine",
         ];
         assert_eq!(advice(&hosts), expected);
     }

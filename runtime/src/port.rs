@@ -222,7 +222,7 @@ pub enum ShellError {
         obstacle: Obstacle,
     },
     /// The connection was lost while the command ran, so its result is unknown.
-    #[error("lost {host} while a command ran: {reason}")]
+    #[error("lost the connection to {host} while running a command: {reason}")]
     Lost {
         /// The host.
         host: String,
@@ -246,7 +246,8 @@ pub trait Clock: Send + Sync {
 }
 
 /// Where to look if the API does not answer before a run. kup does not know the names of the nodes then.
-pub const WITHOUT_API: &str = "if kubectl gets no answer either, look at the control plane nodes with `systemctl status kubelet` and `crictl ps -a`";
+pub const WITHOUT_API: &str =
+    "if kubectl also fails, check the control plane nodes with `systemctl status kubelet` and `crictl ps -a`";
 
 /// Returns the message of an API or a proxy as one line. More lines could look like the output of kup.
 pub fn api_message(status: &kube::core::Status) -> String {

@@ -59,7 +59,8 @@ pub(crate) fn only_reads(method: &Method, uri: &http::Uri) -> bool {
 
 /// Returns the answer that the API gives to a forbidden request.
 fn refusal(request: &Request<Body>) -> Response<Body> {
-    let message = format!("kup is only reading: {} {} was not sent", request.method(), request.uri().path());
+    let message =
+        format!("kup is in read-only mode: {} {} was not sent", request.method(), request.uri().path());
     let status = serde_json::json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "reason": "Forbidden", "code": 403, "message": message,
@@ -110,7 +111,7 @@ impl Shell for ReadOnlyShell {
 }
 
 fn refused(what: &str) -> ShellError {
-    ShellError::Refused(format!("kup is only reading: {what} was not started"))
+    ShellError::Refused(format!("kup is in read-only mode: {what} was not started"))
 }
 
 #[cfg(test)]

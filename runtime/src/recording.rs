@@ -264,7 +264,7 @@ impl Shells for RecordingShells {
             Some(Some(command)) => command,
             Some(None) => return,
             // An earlier process has started it.
-            None => format!("the command of {unit}"),
+            None => format!("the command in {unit}"),
         };
         let sent = self.recorder.of_shell(Some(ssh), command);
         let sent = Sent { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
@@ -377,7 +377,7 @@ impl Shell for RecordingShell {
 
         let result = |once: &OnceOutput| match once {
             OnceOutput::Ran(output) => exit_code(output),
-            OnceOutput::StartedBefore(_) => "started before".to_string(),
+            OnceOutput::StartedBefore(_) => "already started".to_string(),
         };
         self.trace_command(start, command, || outcome(&ended, result));
         match &ended {

@@ -187,7 +187,7 @@ impl Secrets {
         let known = self.known();
         let mut short = known.texts.all.iter().filter(|(_, text)| text.chars().count() < MIN_LENGTH);
         let place = short.find_map(|(mark, _)| mark.strip_prefix(MARK)?.strip_suffix(WHOLE))?;
-        Some(format!("the secret in {place} has fewer than {MIN_LENGTH} characters, so kup cannot hide it"))
+        Some(format!("the secret in {place} has fewer than {MIN_LENGTH} characters, so kup cannot mask it"))
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -245,7 +245,7 @@ impl Secrets {
         });
         match is_whole.get() {
             true => Ok(state),
-            false => Err(Failure::last("the earlier state contains a secret that kup can no longer read")
+            false => Err(Failure::last("the saved state contains a secret that kup can no longer read")
                 .with_hint("store it where the playbook expects it, then run `kup resume`")),
         }
     }
@@ -528,7 +528,7 @@ mod tests {
     #[tokio::test]
     async fn a_secret_that_is_too_short_is_named_by_its_place() {
         for (content, expected) in [
-            ("abc", Some("the secret in `t` has fewer than 4 characters, so kup cannot hide it")),
+            ("abc", Some("the secret in `t` has fewer than 4 characters, so kup cannot mask it")),
             ("abcd", None),
             ("long line\nab", None),
         ] {

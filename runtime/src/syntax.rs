@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 const BACKSLASH: &str =
-    "between `\"`, a backslash begins an escape; write the text between `'`, or write `\\\\`";
+    "in double quotes, a backslash starts an escape sequence; use single quotes, or write `\\\\`";
 
 /// Describes a mistake in a TOML file, from the `span` and the `message` of the parser's error.
 pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> String {
@@ -24,7 +24,7 @@ pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> St
 
 /// Finds a character that word processors and web pages insert. It is allowed in a string or a comment.
 fn pasted_character(line: &str) -> Option<(usize, &'static str)> {
-    const QUOTES: &str = "these are typographic quotes; write plain quotes: `\"`";
+    const QUOTES: &str = "these are typographic quotes; use plain quotes: `\"`";
     let mut open = None;
     let mut is_escaped = false;
     let mut last_quote = None;
@@ -38,7 +38,7 @@ fn pasted_character(line: &str) -> Option<(usize, &'static str)> {
             None if matches!(c, '"' | '\'') => open = Some(c),
             None if is_typographic => return Some((at, QUOTES)),
             None if is_odd_space(c) => {
-                return Some((at, "this character is not a plain space; write a plain space, or remove it"));
+                return Some((at, "this character is not a plain space; replace it with one, or remove it"));
             }
             None => {}
         }

@@ -76,10 +76,10 @@ pub fn documents(text: &str, dialect: Dialect) -> Result<Vec<Json>, Hinted> {
         readable = repair(&readable, &error).ok_or_else(|| mistake(text, &error))?.into();
         if repairs * readable.len() > READ_AGAIN {
             let message =
-                format!("it has more than {repairs} places that are not standard YAML{}", place(&error));
+                format!("it has more than {repairs} deviations from standard YAML{}", place(&error));
             return Err(Hinted::new(
                 message,
-                "write a space before each comment, and indent the lines in quotes and brackets with spaces",
+                "put a space before each comment, and indent continuation lines in quotes and brackets with spaces",
             ));
         }
         repairs += 1;
@@ -235,7 +235,7 @@ pub(crate) fn place(error: &Error) -> String {
 /// Returns the limit that has caused an error.
 fn exceeded_limit(error: &Error) -> Option<String> {
     let repeated = format!("{REPEATED} values repeated by aliases");
-    let depth = format!("{DEPTH} maps and lists within each other");
+    let depth = format!("{DEPTH} levels of nesting");
     match cause(error) {
         Error::AliasReplayLimitExceeded { .. } => Some(repeated),
         Error::Budget { breach, .. } => Some(match breach {
@@ -262,23 +262,23 @@ fn mistake(text: &str, error: &Error) -> Hinted {
     let hint = match cause(error) {
         Error::DuplicateMappingKey { .. } => "this key appears twice; keep one of them",
         Error::UnknownAnchor { .. } | Error::UnsupportedTag { .. } | Error::NonFiniteFloat { .. } => {
-            "if this value is a text, write it in quotes"
+            "if this value is a string, put it in quotes"
         }
         _ if near().any(|line| line.trim_start_matches([' ', '-']).starts_with('\t')) => {
             "indent with spaces, not with tabs"
         }
         _ if near().any(|line| line.contains('\u{a0}')) => {
-            "this line or the one before it has a no-break space; write a plain space"
+            "this line or the one before it has a no-break space; replace it with a plain space"
         }
         _ if near().any(|line| line.contains(crate::syntax::is_odd_space)) => {
-            "this line or the one before it has an invisible character; write a plain space, or remove it"
+            "this line or the one before it has an invisible character; replace it with a plain space, or remove it"
         }
         _ if near().any(|line| line.contains(crate::syntax::is_typographic_quote)) => {
-            "this line or the one before it has typographic quotes; write plain quotes: `\"`"
+            "this line or the one before it has typographic quotes; use plain quotes: `\"`"
         }
-        _ => "check the quotes, the brackets and the indentation in this line and before it",
+        _ => "check the quotes, brackets and indentation on and before this line",
     };
-    Hinted::new(format!("it is not YAML{}", place(error)), hint)
+    Hinted::new(format!("invalid YAML{}", place(error)), hint)
 }
 
 #[cfg(test)]
@@ -351,10 +351,10 @@ mod tests {
             (1..12).map(|n| format!("a{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(10))).collect();
         for (text, limit) in [
             ("---\na\n".repeat(DOCUMENTS + 1), "100000 documents, at line "),
-            ("[".repeat(200) + &"]".repeat(200), "100 maps and lists within each other"),
-            ("[".repeat(2000) + &"]".repeat(2000), "100 maps and lists within each other"),
+            ("[".repeat(200) + &"]".repeat(200), "100 levels of nesting"),
+            ("[".repeat(2000) + &"]".repeat(2000), "100 levels of nesting"),
             (format!("a0: &a0 x\n{repeats}"), "2000000 values repeated by aliases"),
-            ("- ''#\n".repeat(1 << 20), "43 places that are not standard YAML"),
+            ("- ''#\n".repeat(1 << 20), "43 deviations from standard YAML"),
         ] {
             let message = documents(&text, Dialect::Manifest).unwrap_err().message;
             assert!(message.starts_with(&format!("it has more than {limit}")), "{message}");

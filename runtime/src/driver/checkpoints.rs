@@ -41,7 +41,7 @@ impl Executor {
         let mut checkpoint = tests.checkpoint(cx, step, moment, &waiting);
         let early = Box::pin(within(&*self.session.ports.clock, quiet_time, &mut checkpoint)).await;
         if early.is_none() && !has_waited.load(Ordering::Relaxed) {
-            waiting("kup tests the cluster".into());
+            waiting("the cluster checks".into());
         }
         let result = match early {
             Some(result) => result,

@@ -554,7 +554,7 @@ impl Executor {
             }
             Some(ty) if !ty.holds(value) => {
                 let text =
-                    format!("a bug in kup: `{}` returned `{value}`, which is not a `{ty}`", what.action);
+                    format!("internal error: `{}` returned `{value}`, which is not a `{ty}`", what.action);
                 Input::Failed(step, attempt, Failure::last(text))
             }
             Some(_) | None => Input::Done(step, attempt, returned),
@@ -791,15 +791,15 @@ fn may_back_up(step: &Step) -> bool {
 
 /// Returns the failure of a step that has not answered within `limit` milliseconds.
 pub(super) fn no_answer(limit: u64) -> Failure {
-    Failure::transient(format!("no answer within {}", Value::Duration(limit)))
+    Failure::transient(format!("no response within {}", Value::Duration(limit)))
 }
 
 /// Awaits an action. If the action panics, only its step fails and the run continues.
 async fn guarded<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     match AssertUnwindSafe(future).catch_unwind().await {
         Ok(result) => result,
-        Err(panic) => Err(Failure::last(format!("a bug in kup: {}", panic_message(&*panic)))
-            .with_hint("report it, and attach the file from `kup runs pack`; other steps continue")),
+        Err(panic) => Err(Failure::last(format!("internal error: {}", panic_message(&*panic)))
+            .with_hint("please report this bug with the file from `kup runs pack`; other steps continue")),
     }
 }
 

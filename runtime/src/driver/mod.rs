@@ -95,13 +95,13 @@ pub enum RunError {
     #[error("{}", idle())]
     Idle,
     /// No further input can arrive: nothing is running, and no timer is set.
-    #[error("a bug in kup: the run waits for nothing; continue with `kup resume`")]
+    #[error("internal error: the run is stuck with nothing to wait for; continue with `kup resume`")]
     Stuck,
 }
 
 /// Returns the message of [`RunError::Idle`] with its hint.
 pub fn idle() -> Hinted {
-    Hinted::new("the run has nothing to do", "look at it with `kup status`")
+    Hinted::new("the run has nothing to do", "check it with `kup status`")
 }
 
 /// Drives a run to its end. `inputs` receives the requests of users, beginning with [`Input::StartRun`]. `sink`

@@ -385,7 +385,7 @@ impl UnderWay {
         let mut task = self.work.remove(&step)?.task;
         let ended = within(&*self.clock, limit, &mut task).await;
         task.abort();
-        ended.map_or(Some(Failure::last("it does not finish")), |ended| ended.ok()?.err())
+        ended.map_or(Some(Failure::last("it did not finish")), |ended| ended.ok()?.err())
     }
 
     /// Ends a step when it has had as much time as in the original run, and `slack` milliseconds more.

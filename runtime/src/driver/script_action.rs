@@ -75,7 +75,7 @@ impl Script {
                 Some(_) => tokio::task::spawn_blocking(run).await,
             };
 
-            match result.map_err(|_| "a bug in kup".to_string())? {
+            match result.map_err(|_| "internal error".to_string())? {
                 ScriptResult::Decided { verdict, said } => {
                     // The text of the verdict begins with the messages that the script has printed.
                     return Ok(verdict.map(|last| {
@@ -147,7 +147,7 @@ impl Script {
             }
             let next = redirected(&address, &answer.location);
             if let Err(why) = listed(&next, &self.hosts) {
-                return Answer { error: format!("the status is {}, and {why}", answer.status), ..answer };
+                return Answer { error: format!("HTTP status {}, and {why}", answer.status), ..answer };
             }
 
             if authority(&next) != authority(&address) {
@@ -232,7 +232,7 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
 
 /// The error for a secret address whose host is not listed.
 const UNLISTED: &str =
-    "the playbook does not list the host of this address: add it to the `hosts` of its `playbook`";
+    "the playbook does not list this URL's host; add it to `hosts` in the `playbook` block";
 
 /// Returns an address without its path.
 fn authority(url: &str) -> &str {
@@ -271,7 +271,7 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
     let usual = match scheme {
         "http" => 80,
         "https" => 443,
-        _ => return Err(format!("`{url}` does not begin with `http://` or `https://`")),
+        _ => return Err(format!("`{url}` does not start with `http://` or `https://`")),
     };
 
     let port = uri.port_u16().unwrap_or(usual);
@@ -281,7 +281,7 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the playbook does not list the host `{named}`; add `hosts \"{named}\"` to the block of its `playbook`"
+        "the playbook does not list the host `{named}`; add `hosts \"{named}\"` to the `playbook` block"
     ))
 }
 
@@ -293,11 +293,11 @@ async fn read(ports: &Ports, path: &str) -> Answer {
     };
 
     if path.split(['/', '?']).any(|part| part == "secrets") {
-        return error_answer("scripts do not read secrets".to_string());
+        return error_answer("scripts cannot read Secrets".to_string());
     }
     let request = match http::Request::get(path).body(Vec::new()) {
         Ok(request) if path.starts_with('/') => request,
-        Ok(_) | Err(_) => return error_answer(format!("`{path}` is not a path of the API server")),
+        Ok(_) | Err(_) => return error_answer(format!("`{path}` is not an API server path")),
     };
 
     match kube.request_text(request).await {
@@ -371,7 +371,7 @@ mod tests {
         assert_eq!(said("http://PROM:9090/api"), "");
         let add = |host: &str| {
             format!(
-                "the playbook does not list the host `{host}`; add `hosts \"{host}\"` to the block of its `playbook`"
+                "the playbook does not list the host `{host}`; add `hosts \"{host}\"` to the `playbook` block"
             )
         };
         assert_eq!(said("http://prom/api"), add("prom"));
@@ -380,7 +380,7 @@ mod tests {
         assert_eq!(said("https://evil.example/?hooks.slack.com"), add("evil.example"));
         assert_eq!(
             said("ftp://prom:9090/"),
-            "`ftp://prom:9090/` does not begin with `http://` or `https://`"
+            "`ftp://prom:9090/` does not start with `http://` or `https://`"
         );
     }
 }

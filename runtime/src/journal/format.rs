@@ -73,7 +73,7 @@ impl Header {
     /// Reads the first line.
     pub(super) fn read(line: &str) -> Result<Header, JournalError> {
         let damaged = |reason: &str| JournalError::Damaged { offset: 0, reason: reason.to_string() };
-        let not_ours = || damaged("the first line is not the header of a journal");
+        let not_ours = || damaged("the first line is not a journal header");
         // Check the version first, because a later version may have other fields.
         let any: serde_json::Value = serde_json::from_str(line).map_err(|_| not_ours())?;
         if any["kup"] != "journal" {

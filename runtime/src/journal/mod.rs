@@ -116,7 +116,7 @@ impl JournalError {
                 path.display()
             ),
             Self::NotStarted { path, source } => {
-                let hint = "nothing has started; free some space or check the rights of the folder, \
+                let hint = "nothing has started; free some space or check the directory permissions, \
                             then run the same command again";
                 return Hinted::new(format!("cannot write `{}`: {source}", path.display()), hint);
             }
@@ -126,28 +126,29 @@ impl JournalError {
             }
             Self::Read { path, source } => format!("cannot read `{}`: {source}", path.display()),
             Self::Busy(run) => format!(
-                "another kup works on run `{run}`; wait for it, or look at it with `kup status {run}`"
+                "run `{run}` is in use by another kup process; wait for it, or check it with `kup status {run}`"
             ),
             Self::Damaged { offset, reason } => format!(
-                "the journal is damaged at byte {offset}: {reason}; do not edit it: restore it from a copy, \
+                "the journal is corrupt at byte {offset}: {reason}; do not edit it: restore it from a copy, \
                  or check the nodes and start a new run"
             ),
             Self::Version(found) => format!(
-                "the journal has version {found}, this kup reads version {VERSION}; use the kup that wrote it"
+                "the journal has format version {found}, but this kup reads version {VERSION}; use the kup version that wrote it"
             ),
             Self::OtherRun { found, wanted } => format!(
-                "a journal of another run: it was written for plan {found}, not {wanted}; \
-                 restore the `plan.json` and the `journal.jsonl` of the same run"
+                "the journal belongs to another run: it was written for plan {found}, not {wanted}; \
+                 restore `plan.json` and `journal.jsonl` from the same run"
             ),
             Self::Content(why) => why.clone(),
-            Self::NoRun(run) => format!("no run `{run}`; `kup runs` lists them"),
+            Self::NoRun(run) => format!("run `{run}` not found; list runs with `kup runs`"),
             Self::NoRuns => "no runs yet; start one with `kup upgrade` or `kup run FILE`".into(),
             Self::Ambiguous { prefix, runs } => {
-                format!("`{prefix}` matches several runs: {}; use more of the ID", runs.join(", "))
+                format!("`{prefix}` matches several runs: {}; use a longer prefix", runs.join(", "))
             }
             Self::NoOrder { runs } => {
-                let message = format!("it is unknown which of these runs began last: {}", runs.join(", "));
-                return Hinted::new(message, "give the ID of the run that you mean; `kup runs` lists them");
+                let message =
+                    format!("cannot determine which of these runs is the latest: {}", runs.join(", "));
+                return Hinted::new(message, "specify a run ID; list them with `kup runs`");
             }
         })
     }

@@ -39,20 +39,22 @@ struct Head {
 impl Head {
     /// Parses the first line of a packed run. Also returns the bytes after it.
     fn read(packed: &[u8]) -> Result<(Head, &[u8]), JournalError> {
-        let end =
-            packed.iter().position(|b| *b == b'\n').ok_or_else(|| not_packed("it has no first line"))?;
-        let head: serde_json::Value = serde_json::from_slice(&packed[..end])
-            .map_err(|_| not_packed("its first line cannot be read"))?;
+        let end = packed.iter().position(|b| *b == b'\n').ok_or_else(|| not_packed("it has no header"))?;
+        let head: serde_json::Value =
+            serde_json::from_slice(&packed[..end]).map_err(|_| not_packed("its header is unreadable"))?;
         if head["kup"] != "run" {
-            return Err(not_packed("its first line has another type"));
+            return Err(not_packed("its header has the wrong type"));
         }
         if head["v"] != 1 {
-            return Err(not_packed(&format!("it has version {}, this kup reads version 1", head["v"])));
+            return Err(not_packed(&format!(
+                "it has format version {}, but this kup reads version 1",
+                head["v"]
+            )));
         }
         let head: Head = serde_json::from_value(head).map_err(|e| not_packed(&e.to_string()))?;
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         if head.run.is_empty() || !head.run.chars().all(plain) {
-            return Err(not_packed("the ID of its run is invalid"));
+            return Err(not_packed("its run ID is invalid"));
         }
         Ok((head, &packed[end + 1..]))
     }
@@ -64,10 +66,10 @@ impl Head {
         for part in &self.files {
             let is_known = FILES.contains(&part.name.as_str()) || is_log(&part.name);
             if !is_known || files.iter().any(|(name, _)| *name == part.name) {
-                return Err(not_packed(&format!("it contains the file `{}`", part.name)));
+                return Err(not_packed(&format!("it contains the unexpected file `{}`", part.name)));
             }
             let (bytes, more) =
-                rest.split_at_checked(part.bytes).ok_or_else(|| not_packed("its end is missing"))?;
+                rest.split_at_checked(part.bytes).ok_or_else(|| not_packed("it is truncated"))?;
             if digest("", bytes) != part.sha256 {
                 return Err(not_packed(&format!("`{}` does not match its checksum", part.name)));
             }
@@ -75,7 +77,7 @@ impl Head {
             rest = more;
         }
         if !rest.is_empty() || FILES[..2].iter().any(|name| !files.iter().any(|(n, _)| n == name)) {
-            return Err(not_packed("files are missing, or it has more data"));
+            return Err(not_packed("files are missing, or it has trailing data"));
         }
         Ok(files)
     }

@@ -66,7 +66,7 @@ impl Records {
                 // A crash can only damage the last write. If another record follows, the data was changed
                 // after it had been safely on disk.
                 Err(reason) if holds_later_record(rest) => {
-                    return Err(damaged(offset, format!("{reason}, and records follow")));
+                    return Err(damaged(offset, format!("{reason}, and more records follow")));
                 }
                 Err(_) => break,
             };
@@ -74,7 +74,7 @@ impl Records {
             // The hash is right, so the line was written to its end, and a crash cannot be the reason for an error.
             let record: Record<'_> = keys
                 .in_journal(|| serde_json::from_str(&body))
-                .map_err(|e| damaged(offset, format!("the line cannot be understood: {e}")))?;
+                .map_err(|e| damaged(offset, format!("cannot parse the line: {e}")))?;
             let expected = events.len() as u64 + 1;
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
@@ -103,7 +103,7 @@ fn read_header(bytes: &[u8], plan: &str) -> Result<(Header, usize), JournalError
         return Err(damaged(0, "the file is empty".to_string()));
     }
     let Some(first) = bytes.iter().position(|b| *b == b'\n') else {
-        return Err(damaged(0, "the header is incomplete, so the run had not started".to_string()));
+        return Err(damaged(0, "the header is incomplete, so the run never started".to_string()));
     };
     let line =
         std::str::from_utf8(&bytes[..first]).map_err(|_| damaged(0, "the file is not text".to_string()))?;
@@ -121,9 +121,9 @@ fn damaged(offset: usize, reason: String) -> JournalError {
 /// Verifies the chain hash of a line. Returns the line without it, and the hash.
 fn verify(line: &[u8], previous: &str) -> Result<(String, String), &'static str> {
     let line = std::str::from_utf8(line).map_err(|_| "the line is not text")?;
-    let (body, chain) = unseal(line, "chain").ok_or("the line has no chain")?;
+    let (body, chain) = unseal(line, "chain").ok_or("the line has no checksum")?;
     if digest(previous, &body) != chain {
-        return Err("the line does not match its chain");
+        return Err("the line does not match its checksum");
     }
     Ok((body, chain.to_string()))
 }

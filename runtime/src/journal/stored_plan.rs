@@ -58,7 +58,7 @@ impl StoredPlan {
     pub fn from_json(text: &str) -> Result<StoredPlan, JournalError> {
         let any: serde_json::Value = serde_json::from_str(text).map_err(JournalError::content)?;
         if any["kup"] != "plan" {
-            return Err(JournalError::content("it is not a plan of kup"));
+            return Err(JournalError::content("it is not a kup plan"));
         }
         let version = any["v"].as_u64().unwrap_or_default();
         if version != u64::from(VERSION) {
@@ -71,7 +71,7 @@ impl StoredPlan {
         }
         let stored: StoredPlan = serde_json::from_value(any).map_err(JournalError::content)?;
         if !stored.plan.is_consistent() {
-            let reason = "it refers to a step, a scope or a vertex that it does not have";
+            let reason = "it refers to a step, scope or vertex that does not exist";
             return Err(JournalError::content(reason));
         }
         Ok(stored)

@@ -65,9 +65,10 @@ pub(super) fn acquire(
         Err(TryLockError::Error(source)) => return Err(failed(source)),
         Err(TryLockError::WouldBlock) => {
             // The owner may not have written its name yet.
-            let (holder, since) = last.map_or(("another kup".to_string(), "just now".to_string()), |last| {
-                (format!("{}@{} ({}), process {}", last.run, last.host, last.user, last.pid), last.since)
-            });
+            let (holder, since) =
+                last.map_or(("another kup process".to_string(), "just now".to_string()), |last| {
+                    (format!("{}@{} ({}), process {}", last.run, last.host, last.user, last.pid), last.since)
+                });
             return Err(LockError::Held { holder, since, expires_in: None });
         }
     }

@@ -98,7 +98,7 @@ impl Lease {
                 None => self.create(1).await?,
                 Some(seen) if self.may_take(&seen) => self.take(&seen).await?,
                 Some(seen) if self.on_conflict == OnConflict::TakeOver => {
-                    report(&format!("taking the lock of `{}`", seen.holder));
+                    report(&format!("taking over the lock from `{}`", seen.holder));
                     from = Some(seen.holder.clone());
                     self.take(&seen).await?
                 }
@@ -125,14 +125,17 @@ impl Lease {
             if self.on_conflict == OnConflict::Fail {
                 return Err(held(seen, left));
             }
-            report(&format!("the lock of `{holder}` expires in {} s", left.as_secs().max(1)));
+            report(&format!("the lock held by `{holder}` expires in {} s", left.as_secs().max(1)));
             self.clock.sleep(left).await;
         }
-        report(&format!("the lock of `{holder}` looks abandoned; watching it for {} s", lasts.as_secs()));
+        report(&format!(
+            "the lock held by `{holder}` looks abandoned; watching it for {} s",
+            lasts.as_secs()
+        ));
         self.clock.sleep(*lasts).await;
         match self.read().await? {
             Some(now) if now.version == seen.version => {
-                report(&format!("taking the lock of `{holder}`, which has expired"));
+                report(&format!("taking over the expired lock from `{holder}`"));
                 self.take(&now).await
             }
             // The lease was renewed, whatever its timestamps say.
@@ -250,7 +253,7 @@ impl Lease {
             Some(last) if last.version != seen.version => Ok(Recovered::Taken(seen.holder)),
             Some(last) if now - last.since < seen.lasts => Ok(Recovered::Ours(None)),
             Some(_) => {
-                tracing::warn!("taking the lock of `{}`, which has expired", seen.holder);
+                tracing::warn!("taking over the expired lock from `{}`", seen.holder);
                 let transitions = seen.transitions.max(transitions.unwrap_or_default());
                 Ok(Recovered::Ours(self.take(&LeaseState { transitions, ..seen }).await?))
             }
@@ -332,10 +335,10 @@ impl Keeper {
         let free = self.lease.update(self.fencing(), "holderIdentity", "");
         let freed = tokio::select! {
             freed = free => freed.map(drop).map_err(|e| e.to_string()),
-            () = self.lease.clock.sleep(Duration::from_secs(10)) => Err("no answer".to_string()),
+            () = self.lease.clock.sleep(Duration::from_secs(10)) => Err("no response".to_string()),
         };
         if let Err(e) = freed {
-            tracing::warn!("the lease was not released: {e}; it expires by itself");
+            tracing::warn!("the lease was not released: {e}; it will expire automatically");
         }
     }
 }

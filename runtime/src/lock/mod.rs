@@ -77,13 +77,15 @@ impl LockError {
         Hinted::from(match self {
             Self::Held { holder, since, expires_in } => return held(holder, since, *expires_in),
             Self::File { path, source } => {
-                format!("cannot lock `{path}`: {source}; kup needs a folder that it can write")
+                format!("cannot lock `{path}`: {source}; kup needs a writable directory")
             }
             Self::Forbidden(why) => format!(
-                "no permission to use the lease `kube-system/kup`: {why}; grant get, create and patch of leases in `kube-system`"
+                "no permission to use the Lease `kube-system/kup`: {why}; grant get, create and patch on leases in `kube-system`"
             ),
             Self::Api(why) => {
-                format!("cannot take the lease `kube-system/kup`: {why}; try again when the API answers")
+                format!(
+                    "cannot acquire the Lease `kube-system/kup`: {why}; try again when the API server responds"
+                )
             }
         })
     }
@@ -92,12 +94,12 @@ impl LockError {
 /// Names the holder of the lock. A takeover is only possible for a lease, because a file lock means that the other run is
 /// active on this host.
 fn held(holder: &str, since: &str, expires_in: Option<Duration>) -> Hinted {
-    let message = format!("`{holder}` holds the lock of this cluster since {since}");
-    let wait = "check it with `kup status` on that host, wait until it ends, then run again";
+    let message = format!("the cluster has been locked by `{holder}` since {since}");
+    let wait = "check that run with `kup status` on its host, and try again when it finishes";
     let Some(time) = expires_in else { return Hinted::new(message, wait) };
     let message = format!("{message}; if it has crashed, its lease expires in {} s", time.as_secs().max(1));
     Hinted::new(message, wait)
-        .hint("if its host is lost, `kup takeover RUN` continues it here after the lease has expired")
+        .hint("if its host is gone, continue the run here with `kup takeover RUN` once the lease expires")
 }
 
 impl Lock {
@@ -137,7 +139,7 @@ impl Lock {
             // A run that broke the only API server must be able to repair it. The lock file or the journal shows that
             // this run held the lock before. So it continues, and acquires the lease as soon as the API answers.
             Err(LockError::Api(reason)) if owns_run || last.as_deref() == Some(run) => {
-                report(&format!("the API does not answer ({reason}); using only the lock file of this host"));
+                report(&format!("the API server is unreachable ({reason}); using only the local lock file"));
                 (None, None)
             }
             Err(e) => return Err(e),

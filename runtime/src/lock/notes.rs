@@ -47,6 +47,6 @@ fn api(ports: &Ports) -> Option<Api<Lease>> {
 async fn answer<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
     match tokio::time::timeout(TIMEOUT, request).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err("the API does not answer".to_string()),
+        Err(_) => Err("the API server is not responding".to_string()),
     }
 }

@@ -166,7 +166,7 @@ impl CommandLog {
                 return self.open_waits();
             }
             Event::RunResumed { by, .. } => self.of_run(format!("resumed by {by}")),
-            Event::RollbackStarted { .. } => self.of_run("the rollback starts".to_string()),
+            Event::RollbackStarted { .. } => self.of_run("rollback started".to_string()),
             _ => {}
         }
         Vec::new()

@@ -81,7 +81,7 @@ impl Explanation {
         let ended = tokio::select! {
             biased;
             ended = shell.run(command) => ended.map_err(|error| error.to_string()),
-            () = session.ports.clock.sleep(TIMEOUT) => Err(format!("no answer within {}s", TIMEOUT.as_secs())),
+            () = session.ports.clock.sleep(TIMEOUT) => Err(format!("no response within {}s", TIMEOUT.as_secs())),
         };
 
         let entry = match ended {

@@ -72,13 +72,13 @@ fn output(mut command: Command, line: &str) -> Result<String, String> {
             None => {
                 // Errors are ignored here, because the timeout is reported in any case.
                 let _ = child.kill().and_then(|()| child.wait());
-                return Err(format!("`{line}` did not end within {}s", TIMEOUT.as_secs()));
+                return Err(format!("`{line}` did not finish within {}s", TIMEOUT.as_secs()));
             }
         }
     };
     match reader.join() {
         Ok(Some(text)) if status.success() => Ok(text),
-        _ if !status.success() => Err(format!("`{line}` ended with {status}")),
+        _ if !status.success() => Err(format!("`{line}` failed with {status}")),
         _ => Err(format!("`{line}` did not print text")),
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     });
     engine.register_fn("ask", |_: Dynamic| -> Result<()> {
         // The plan must list all approvals before the run starts, and it cannot look into a script.
-        Err("a script cannot ask a person: write `approve \"question\"` at the step or the scope that waits for it".into())
+        Err("scripts cannot prompt for input; add `approve \"question\"` to the step or block that needs approval".into())
     });
     engine.register_fn("from_json", |text: &str| -> Result<Dynamic> { Ok(from_json(text, MAX_TEXT)?) });
     engine.register_fn("to_json", |of: Map| to_json(&of.into()));
@@ -64,7 +64,7 @@ fn again_after(text: &str) -> Result<u64> {
     match parse_value(text, &Type::Duration) {
         Ok(Value::Duration(ms)) => Ok(ms.clamp(1000, 3_600_000)),
         Ok(_) | Err(_) => {
-            Err(format!("`{text}` is not a duration; write for example `wait(\"for what\", \"30s\")`").into())
+            Err(format!("`{text}` is not a duration; for example, use `wait(\"reason\", \"30s\")`").into())
         }
     }
 }
@@ -98,7 +98,7 @@ fn answer(answer: &Answer) -> Map {
     // The body has the other half of the room.
     let json = from_json(&answer.body, MAX_TEXT / 2);
     let error = match &json {
-        _ if !ok && answer.error.is_empty() => format!("the status is {}", answer.status),
+        _ if !ok && answer.error.is_empty() => format!("HTTP status {}", answer.status),
         _ if !ok => answer.error.clone(),
         // A body that is not JSON is valid. JSON that is too large for a script is an error.
         Err(why) if !why.starts_with(NO_JSON) => why.clone(),

@@ -145,7 +145,7 @@ pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Answer]) 
     }
     let transcript = Transcript::new(answers.to_vec());
     on_large_stack(|| sandbox::run(text, variables, transcript))
-        .unwrap_or_else(|| ScriptResult::Broken("a bug in kup".to_string()))
+        .unwrap_or_else(|| ScriptResult::Broken("internal error".to_string()))
 }
 
 /// Runs a function on a thread with a large stack. Returns `None` if it panics.

@@ -122,7 +122,7 @@ pub(super) fn engine(transcript: &Transcript) -> Engine {
 }
 
 fn no_sleep() -> Box<EvalAltResult> {
-    "a script cannot sleep; say `wait(\"for what\", \"30s\")`".into()
+    "scripts cannot sleep; use `wait(\"reason\", \"30s\")`".into()
 }
 
 /// Parses a script that may use the variables `names`.
@@ -190,13 +190,13 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
 
 /// Returns the reason why a script failed.
 fn broken(mut error: EvalAltResult, took: Duration) -> String {
-    let at = error.take_position().line().map_or(String::new(), |line| format!(" in line {line}"));
+    let at = error.take_position().line().map_or(String::new(), |line| format!(" at line {line}"));
     let why = match error {
         EvalAltResult::ErrorTerminated(..) => {
             format!("it took longer than {}", Value::Duration(took.as_millis() as u64))
         }
         EvalAltResult::ErrorTooManyOperations(_) => format!("it took more than {MAX_OPERATIONS} operations"),
-        EvalAltResult::ErrorStackOverflow(_) => "its functions call each other too deeply".to_string(),
+        EvalAltResult::ErrorStackOverflow(_) => "its function calls are nested too deeply".to_string(),
         EvalAltResult::ErrorDataTooLarge(..) => {
             format!(
                 "a value is too large: the limit is {} KiB of text and {MAX_ELEMENTS} elements",

@@ -38,7 +38,7 @@ impl Executor {
 
     /// Gives a kubelet the time to notice a restored manifest.
     pub(super) async fn await_kubelet(&self, step: StepId, attempt: u32) {
-        self.send(Input::Waiting(step, attempt, "the kubelet may restart a static pod".into()));
+        self.send(Input::Waiting(step, attempt, "a possible static pod restart".into()));
         self.session.ports.clock.sleep(MANIFEST_DELAY).await;
     }
 
@@ -62,7 +62,7 @@ impl Executor {
                 }
                 let failure = Failure::last(format!("{node} could not run pods, so it stays cordoned"));
                 let hint = format!(
-                    "kup cannot see whether the undo has repaired this: check {node}, and repeat the rollback to uncordon it"
+                    "kup cannot verify that the undo fixed this; check {node}, then retry the rollback to uncordon it"
                 );
                 return Err(failure.because(cause).with_hint(hint).blaming(Culprit::node(node).lasting()));
             }
@@ -102,8 +102,7 @@ impl Executor {
             None => last_reason().clone(),
         };
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
-        let failure =
-            failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback"));
+        let failure = failure.because(cause).with_hint(format!("repair {node}, then retry the rollback"));
         // The culprit shows later screens that the node still has its cordon, also if the API is away.
         let of_a_node = failure.culprit.clone().filter(|culprit| culprit.as_node().is_some());
         Err(Failure { culprit: of_a_node.or_else(|| Some(Box::new(Culprit::node(node)))), ..failure })
@@ -133,7 +132,9 @@ impl Executor {
             && problem.severity != Severity::Node
         {
             if clock.now() >= end {
-                let text = format!("{node} has its old version again, but its servers do not work");
+                let text = format!(
+                    "{node} is back on its old version, but its control plane components are unhealthy"
+                );
                 return Err(Failure::last(text).because(problem.reason.clone()));
             }
             self.send(Input::Waiting(step, attempt, problem.reason.clone()));

@@ -32,7 +32,7 @@ impl Executor {
             return Ok(());
         }
 
-        self.send(Input::Waiting(step, undo, "the step still runs on its node".into()));
+        self.send(Input::Waiting(step, undo, "work that is still running on the node".into()));
         while guarded(work.is_running(&cx)).await? {
             cx.ports.clock.sleep(Duration::from_secs(1)).await;
         }
@@ -122,8 +122,7 @@ impl Executor {
         let node = self.plan.step(step).node.as_deref();
         if !self.is_missing(node).await {
             // A rollback takes no `--accept`.
-            let hint =
-                "repair it, or give a workload the annotation kup.dev/health: ignore; then roll back again";
+            let hint = "fix the workload or annotate it with kup.dev/health=ignore, then retry the rollback";
             let failure = if failure.pauses { failure.with_hint(hint) } else { failure };
             return Input::Undone(step, attempt, Err(failure));
         }
@@ -159,7 +158,7 @@ impl Executor {
             Err(failure) if is_drained && failure.is_busy() => return Ok(()),
             Ok(check @ Check::Needs { .. }) => {
                 // Report each wait of the drain as a wait of the step that needs it.
-                let why = format!("another drain, because {node} is not drained any more");
+                let why = format!("another drain, because {node} is no longer drained");
                 let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
                 let waiting = |cause: Reason| {

@@ -117,33 +117,35 @@ impl SecretsError {
     pub fn hinted(&self) -> Hinted {
         match self {
             Self::Busy { key, namespace, writer } => Hinted::new(
-                format!("another kup works on the run `{key}`: {writer}"),
-                &format!("wait for it, or look at it with `kup status {key} --journal {namespace}`"),
+                format!("run `{key}` is in use by another kup process: {writer}"),
+                &format!("wait for it, or check it with `kup status {key} --journal {namespace}`"),
             ),
             Self::TakenOver { key, namespace, writer } => Hinted::new(
-                format!("another kup has taken over the run `{key}`: {writer}; this one starts nothing new"),
-                &format!("look at it with `kup status {key} --journal {namespace}`"),
+                format!(
+                    "another kup process took over run `{key}`: {writer}; this process will not start new steps"
+                ),
+                &format!("check it with `kup status {key} --journal {namespace}`"),
             ),
             Self::Deleted(name) => Hinted::new(
-                format!("the Secret `{name}` with the journal was deleted during the run"),
-                "the same command begins a new run, which checks each step again",
+                format!("the journal Secret `{name}` was deleted during the run"),
+                "repeat the command to start a new run, which checks every step again",
             ),
             Self::Unanswered { namespace, name } => Hinted::new(
-                format!("an earlier answer still waits in the Secret `{name}`"),
+                format!("an earlier response is still pending in the Secret `{name}`"),
                 &format!(
-                    "the kup that works on the run takes it; to withdraw it: `kubectl delete secret -n {namespace} {name}`"
+                    "the kup process that owns the run will pick it up; to withdraw it: `kubectl delete secret -n {namespace} {name}`"
                 ),
             ),
             Self::Unavailable { name, reason } => Hinted::new(
                 format!("cannot use the Secret `{name}` for the journal: {reason}"),
-                "repeat the command when this works: it continues the run",
+                "fix this, then repeat the command to continue the run",
             ),
             Self::Version { name, version } => Hinted::from(format!(
-                "the Secret `{name}` has version {version}, this kup reads version {VERSION}; use the kup that wrote it"
+                "the Secret `{name}` has format version {version}, but this kup reads version {VERSION}; use the kup version that wrote it"
             )),
             Self::Damaged { name, reason } => Hinted::new(
-                format!("the Secret `{name}` is damaged: {reason}"),
-                "delete all Secrets of the run to start a new one",
+                format!("the Secret `{name}` is corrupt: {reason}"),
+                "delete all of the run's Secrets to start a new one",
             ),
         }
     }
@@ -324,7 +326,7 @@ impl RunSecrets {
         let mut since = Instant::now();
         let is_free = |found: &Found| found.head.writer.is_empty() || found.head.writer == ended;
         if !is_free(&found) {
-            report(&format!("waiting until `{}` no longer works on this run", found.head.writer));
+            report(&format!("waiting for `{}` to release this run", found.head.writer));
         }
         while !is_free(&found) && since.elapsed() < DEAD_AFTER {
             if begun.elapsed() >= BUSY_TIMEOUT {
@@ -390,7 +392,7 @@ impl RunSecrets {
         let Some(secret) = self.get("").await? else { return Ok(None) };
         let value =
             |name: &str| secret.data.as_ref().and_then(|data| data.get(name)).map(|value| &value.0[..]);
-        let head = value("head").ok_or_else(|| self.damaged("", "it has no head"))?;
+        let head = value("head").ok_or_else(|| self.damaged("", "it has no `head` key"))?;
         let unreadable = |e: serde_json::Error| self.damaged("", &e.to_string());
         let head: serde_json::Value = serde_json::from_slice(head).map_err(unreadable)?;
         if head["v"] != VERSION {
@@ -423,7 +425,7 @@ impl RunSecrets {
         let secret = found.map_err(|refusal| self.unavailable(name, refusal.reason))?;
         let part = secret.data.and_then(|mut data| data.remove("part"));
         let part = part.map(|part| part.0).filter(|part| part_name(part) == name);
-        part.ok_or_else(|| self.damaged(name, "it does not match its name"))
+        part.ok_or_else(|| self.damaged(name, "its content does not match the hash in its name"))
     }
 
     /// Stores a part, and returns its name. The name is a hash, so a part that exists already has the same content.
@@ -513,7 +515,7 @@ impl RunSecrets {
 
 /// Returns the name of another process for a message.
 fn named(writer: String) -> String {
-    if writer.is_empty() { "its process has ended since".to_string() } else { writer }
+    if writer.is_empty() { "it has since exited".to_string() } else { writer }
 }
 
 /// Returns the time since the Unix epoch.
@@ -531,13 +533,13 @@ async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result
     let (code, reason) = match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(kube::Error::Api(status))) if status.code == 403 => {
-            (403, format!("{}; grant this right", api_message(&status)))
+            (403, format!("{}; grant this permission", api_message(&status)))
         }
         Ok(Err(kube::Error::Api(status))) => {
             (status.code, format!("{} {}", status.code, api_message(&status)))
         }
         Ok(Err(error)) => (0, error.to_string()),
-        Err(_) => (0, format!("no answer within {} s", REQUEST_TIMEOUT.as_secs())),
+        Err(_) => (0, format!("no response within {} s", REQUEST_TIMEOUT.as_secs())),
     };
     Err(Refusal { code, reason })
 }
@@ -560,7 +562,7 @@ impl<'r> Retries<'r> {
             && let Some(report) = self.report.take()
         {
             report(&format!(
-                "nothing new starts until the journal can be written to the Secret `{name}`: {}",
+                "no new steps will start until the journal can be written to the Secret `{name}`: {}",
                 refusal.reason
             ));
         }

@@ -47,8 +47,8 @@ impl Credential {
         if let "gcp" | "azure" = provider {
             let plugin = if provider == "gcp" { "gke-gcloud-auth-plugin" } else { "kubelogin" };
             return Err(Hinted::new(
-                format!("`auth-provider: {provider}` is no longer supported, neither by kup nor by kubectl"),
-                &format!("install `{plugin}`, and create the kubeconfig again with it"),
+                format!("`auth-provider: {provider}` is no longer supported by kubectl or kup"),
+                &format!("install `{plugin}` and regenerate the kubeconfig"),
             ));
         }
         let with = |header, until| Ok(Credential { header: Some(header), identity: identity.clone(), until });
@@ -65,7 +65,7 @@ impl Credential {
             return with(bearer(&token)?, until);
         }
         if !provider.is_empty() {
-            return Err(format!("no `auth-provider: {provider}` is known").into());
+            return Err(format!("unknown `auth-provider: {provider}`").into());
         }
         // Like client-go, which does not run a plugin if there is a client certificate.
         if identity.is_none() && user["exec"].is_object() {
@@ -114,8 +114,8 @@ fn identity(user: &Json) -> Result<Option<Identity>, String> {
     match (pem(user, "client-certificate")?, pem(user, "client-key")?) {
         (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
         (None, None) => Ok(None),
-        (Some(_), None) => Err("it has a client certificate and no key".to_string()),
-        (None, Some(_)) => Err("it has a client key and no certificate".to_string()),
+        (Some(_), None) => Err("it has a client certificate but no key".to_string()),
+        (None, Some(_)) => Err("it has a client key but no certificate".to_string()),
     }
 }
 
@@ -139,12 +139,14 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
     let name = text(exec, "command");
     let about = |why: &str| Hinted::from(format!("the credential plugin `{name}` {why}"));
     if name.is_empty() {
-        return Err("its `exec` names no command".to_string().into());
+        return Err("its `exec` has no `command`".to_string().into());
     }
     let mode = text(exec, "interactiveMode");
     let is_interactive = mode != "Never" && asks && std::io::stdin().is_terminal();
     if mode == "Always" && !is_interactive {
-        return Err(about("must ask for a login, but there is no terminal").hint("log in by hand"));
+        return Err(
+            about("needs an interactive login, but there is no terminal").hint("log in manually first")
+        );
     }
     let items = |list: &str| exec[list].as_array().into_iter().flatten();
     let mut command = Command::new(name);
@@ -165,7 +167,7 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
         let said = String::from_utf8_lossy(&output.stderr);
         let said = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim();
         let code = output.status.code().map_or("a signal".to_string(), |code| format!("exit code {code}"));
-        return Err(about(&format!("ended with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
+        return Err(about(&format!("failed with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
     }
     Ok(parse_credential(&output.stdout, name)?)
 }

@@ -94,16 +94,17 @@ impl Kubeconfig {
     /// Returns the context with the given name, or the current one.
     pub(super) fn select(&self, wanted: Option<&str>) -> Result<SelectedContext, ConnectError> {
         let no_text = |field: &str| {
-            let message = format!("cannot use the kubeconfig: {field} is a number or a boolean, not a text");
-            ConnectError::Invalid(Hinted::new(message, "write its value in quotes"))
+            let message =
+                format!("cannot use the kubeconfig: {field} is a number or a boolean, not a string");
+            ConnectError::Invalid(Hinted::new(message, "put the value in quotes"))
         };
         let selected =
             self.find(wanted).map_err(|error| self.wrong_name.as_deref().map_or(error, no_text))?;
         let SelectedContext { context: name, cluster, user, .. } = &selected;
-        let entries = [("", &self.contexts[name]), ("the cluster of ", cluster), ("the user of ", user)];
+        let entries = [("", &self.contexts[name]), ("the cluster for ", cluster), ("the user for ", user)];
         for (what, entry) in entries {
             if let Some(field) = field_without_text(entry) {
-                return Err(no_text(&format!("`{field}` of {what}the context `{name}`")));
+                return Err(no_text(&format!("`{field}` in {what}context `{name}`")));
             }
         }
         Ok(selected)
@@ -200,7 +201,7 @@ fn resolve_paths(file: &Path, map: &mut Json, fields: &[&str]) {
 /// Reads the YAML documents of a file. Errors do not quote the file, because it contains tokens.
 fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
     let broken = |why: Hinted| {
-        let hint = "compare it with one that works: `kubectl config view` reads the same file";
+        let hint = "compare it with a working kubeconfig; `kubectl config view` reads the same file";
         ConnectError::Invalid(why.about(&format!("cannot read kubeconfig `{}`", path.display())).hint(hint))
     };
     let text = file::read_text(path).map_err(|e| broken(reason(&e).into()))?;

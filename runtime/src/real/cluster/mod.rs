@@ -100,16 +100,16 @@ impl ConnectError {
         match self {
             Self::Missing(why) => Hinted::new(
                 format!("no kubeconfig: {why}"),
-                "give one with `--kubeconfig FILE`, or plain hosts with `--hosts FILE`",
+                "pass `--kubeconfig FILE`, or `--hosts FILE` for hosts without a cluster",
             ),
             Self::Invalid(problem) => problem.clone(),
             Self::NoContext { name, known } => no_context(name, known),
             Self::Unreachable { server, reason } => {
-                let problem = reason.clone().about(&format!("cannot reach the API at {server}"));
+                let problem = reason.clone().about(&format!("cannot reach the API server at {server}"));
                 if !problem.hints.is_empty() {
                     return problem;
                 }
-                problem.hint("try `kubectl version` from here").hint(WITHOUT_API)
+                problem.hint("try `kubectl version` from this machine").hint(WITHOUT_API)
             }
         }
     }
@@ -124,20 +124,24 @@ fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
 fn no_context(name: &str, known: &[String]) -> Hinted {
     let hint = format!("choose one with `--context`: {}", list(known));
     match (known, name) {
-        ([], _) => Hinted::new("the kubeconfig has no contexts", "give another one with `--kubeconfig FILE`"),
+        ([], _) => {
+            Hinted::new("the kubeconfig has no contexts", "pass a different one with `--kubeconfig FILE`")
+        }
         (_, "") => Hinted::new("the kubeconfig has no current context", &hint),
-        (_, name) => Hinted::new(format!("no context `{name}` in the kubeconfig"), &hint),
+        (_, name) => Hinted::new(format!("context `{name}` not found in the kubeconfig"), &hint),
     }
 }
 
 /// Returns the error for a context that refers to a missing entry, or whose values are invalid.
 fn unusable(context: &str, reason: impl Into<Hinted>) -> ConnectError {
     let problem = reason.into().about(&format!("cannot use context `{context}`"));
-    ConnectError::Invalid(problem.hint(&format!("try `kubectl --context {context} version` from here")))
+    ConnectError::Invalid(
+        problem.hint(&format!("try `kubectl --context {context} version` from this machine")),
+    )
 }
 
 fn other_cluster() -> ConnectError {
-    let message = "the context of the kubeconfig now refers to a different cluster";
+    let message = "the kubeconfig context now refers to a different cluster";
     ConnectError::Invalid(message.to_string().into())
 }
 
@@ -182,10 +186,10 @@ impl Cluster {
         let reason = match asked {
             Some(Ok(version)) => return Ok(version.git_version),
             Some(Err(kube::Error::Api(status))) => {
-                format!("it says {}: {}", status.code, api_message(&status))
+                format!("HTTP {}: {}", status.code, api_message(&status))
             }
             Some(Err(e)) => causes(&e),
-            None => "no answer within 15 s".to_string(),
+            None => "no response within 15 s".to_string(),
         };
         let known = certificate::wrong_dates(&reason).or_else(|| self.expired_login(&reason));
         let reason = known.unwrap_or_else(|| reason.into());
@@ -195,7 +199,7 @@ impl Cluster {
     /// Explains an error by the client certificate of the kubeconfig, if that has expired.
     fn expired_login(&self, error: &str) -> Option<Hinted> {
         // An API server answers 401. A proxy before it can refuse the handshake.
-        if !error.starts_with("it says 401") && !error.contains("CertificateExpired") {
+        if !error.starts_with("HTTP 401") && !error.contains("CertificateExpired") {
             return None;
         }
         let own = pem(&self.origin.1.selected.user, "client-certificate").ok()??;
@@ -263,7 +267,7 @@ impl Source {
             let names: Vec<String> = self.files.iter().map(|p| p.display().to_string()).collect();
             return Err(ConnectError::Missing(match names.as_slice() {
                 [one] => format!("`{one}` does not exist"),
-                many => format!("$KUBECONFIG names {}, and none of them exists", list(many)),
+                many => format!("none of the files in $KUBECONFIG exist: {}", list(many)),
             }));
         };
         Target::of(kubeconfig.select(self.context.as_deref())?)
@@ -287,7 +291,7 @@ impl Target {
             // Like client-go, which uses `http` even if there is a certificate authority.
             server => format!("http://{server}"),
         };
-        let server: Uri = server.parse().map_err(|e| unusable(format!("its `server`: {e}")))?;
+        let server: Uri = server.parse().map_err(|e| unusable(format!("invalid `server`: {e}")))?;
         if !matches!(server.scheme_str(), Some("http" | "https")) {
             return Err(unusable(format!("its `server` is `{server}`, which is not an HTTP URL")));
         }
@@ -298,7 +302,7 @@ impl Target {
         config.tls_server_name = optional(cluster, "tls-server-name");
         let authority = pem(cluster, "certificate-authority").map_err(unusable)?;
         config.root_cert = authority.map(|pem| authorities(&pem)).transpose().map_err(unusable)?;
-        let no_proxy = || unusable("its `proxy-url` is not a URL of a proxy".into());
+        let no_proxy = || unusable("its `proxy-url` is not a valid proxy URL".into());
         let proxy = match text(cluster, "proxy-url") {
             "" => proxy::by_go(&server, proxy::variable),
             url => Some(proxy::named(url, "", &server).ok_or_else(no_proxy)?),
@@ -351,7 +355,7 @@ impl Target {
             tls.client_auth_cert_resolver = Arc::new(certified(certificate, key).map_err(unusable)?);
         }
         let name = self.config.tls_server_name.clone().map(ServerName::try_from).transpose();
-        let name = name.map_err(|e| unusable(format!("its `tls-server-name`: {e}")))?;
+        let name = name.map_err(|e| unusable(format!("invalid `tls-server-name`: {e}")))?;
         let connector = Connector { tls: Arc::new(tls), name, proxy: self.proxy.clone() };
         let headers = self.config.extra_headers_layer().map_err(|e| unusable(causes(&e)))?;
         let login = connector.proxy_authorization(&self.config.cluster_url);

@@ -34,7 +34,7 @@ pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, H
     if let Some(until) = expiry(known).filter(|until| Timestamp::now() < *until) {
         return Ok((known.to_string(), Some(until)));
     }
-    let expired = |why: &str| Hinted::new(format!("its id token has expired, and {why}"), "log in again");
+    let expired = |why: &str| Hinted::new(format!("its ID token has expired, and {why}"), "log in again");
     let refresh = text(config, "refresh-token");
     if refresh.is_empty() {
         return Err(expired("there is no refresh token"));
@@ -43,7 +43,7 @@ pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, H
     let given = given.map_err(|why| expired(&format!("the provider did not issue a new one: {why}")))?;
     let id = text(&given, "id_token");
     if id.is_empty() {
-        return Err("the provider issued no id token: log in with the scope `openid`".to_string().into());
+        return Err("the provider issued no ID token; log in with the scope `openid`".to_string().into());
     }
     save_tokens(file, &[(known, id), (refresh, text(&given, "refresh_token"))]).await;
     Ok((id.to_string(), expiry(id)))
@@ -86,9 +86,9 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
 
 fn json(answer: Answer) -> Result<Json, String> {
     if answer.status != 200 {
-        return Err(format!("it answers {}", answer.status));
+        return Err(format!("HTTP status {}", answer.status));
     }
-    serde_json::from_str(&answer.body).map_err(|_| "its answer is not JSON".to_string())
+    serde_json::from_str(&answer.body).map_err(|_| "its response is not JSON".to_string())
 }
 
 /// Sends a request to the provider. The kubeconfig can contain its certificate authority.

@@ -173,7 +173,7 @@ pub(super) async fn send_within(
         let (head, body) = client.send(request).await?.into_parts();
         Ok(Response::from_parts(head, Body::from(body.collect_bytes().await?)))
     };
-    let late = |_| format!("no answer to {what} within {} s", limit.as_secs());
+    let late = |_| format!("no response to {what} within {} s", limit.as_secs());
     tokio::time::timeout(limit, answer).await.map_err(late)?
 }
 

@@ -15,7 +15,8 @@ const BY_ROLES: &str = "forbidden: User ";
 /// The line of `/readyz` while a server fills its caches.
 const NOT_SYNCED: &str = "[-]informer-sync";
 
-const STARTING: &str = "the API server has just started, and refuses requests until it has read the roles";
+const STARTING: &str =
+    "the API server has just started, and denies requests until it has loaded the RBAC roles";
 
 /// Returns whether the body of a 403 says that no role allows the request.
 pub(super) fn is_refusal_by_roles(body: &[u8]) -> bool {

@@ -34,7 +34,7 @@ impl HttpClient for SystemHttpClient {
     async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Answer {
         let request = Request::builder().method(method).uri(url).body(body.to_string());
         let sent = tokio::time::timeout(TIMEOUT, ask(request, headers)).await;
-        let late = || Err(format!("no answer within {} s", TIMEOUT.as_secs()));
+        let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
         let answer =
             sent.unwrap_or_else(|_| late()).unwrap_or_else(|error| Answer { error, ..Answer::default() });
 
@@ -48,7 +48,7 @@ impl HttpClient for SystemHttpClient {
 async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)]) -> Result<Answer, String> {
     let mut request = request.map_err(|e| e.to_string())?;
     for (name, value) in headers {
-        let wrong = || format!("`{name}` is not a valid header, or its value is not valid");
+        let wrong = || format!("invalid name or value for the header `{name}`");
         let name = HeaderName::try_from(name.as_str()).map_err(|_| wrong())?;
         request.headers_mut().insert(name, HeaderValue::try_from(value.as_str()).map_err(|_| wrong())?);
     }
@@ -56,7 +56,7 @@ async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?
         .with_native_roots()
-        .map_err(|e| format!("cannot read the certificates of this host: {e}"))?
+        .map_err(|e| format!("cannot load the system CA certificates: {e}"))?
         .with_no_client_auth();
     let proxy = proxy::by_curl(request.uri(), proxy::variable);
     send(Connector { tls: Arc::new(tls), name: None, proxy }, request).await

@@ -82,7 +82,7 @@ pub(super) fn refusal(said: &str, host: &str) -> Refusal {
         return (Obstacle::ChangedKey { forget }, line.to_string());
     }
     if said.contains(NOT_FORWARDED) && !is_refused(said) {
-        return (Obstacle::NoAnswer, "the bastion does not connect to it".to_string());
+        return (Obstacle::NoAnswer, "the bastion cannot connect to it".to_string());
     }
 
     let obstacle = if has(&KEY_REFUSED) {

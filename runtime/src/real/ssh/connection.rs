@@ -87,7 +87,7 @@ impl Connection {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_string();
         self.is_root = match self.run(id, None, &[]).await? {
             (0, id, _) => Ok(text(id) == "0"),
-            (code, _, errors) => Err(format!("`id -u` ended with {code}: {}", text(errors))),
+            (code, _, errors) => Err(format!("`id -u` exited with {code}: {}", text(errors))),
         };
         Ok(self)
     }
@@ -173,10 +173,11 @@ impl Connection {
         let marks = SudoMarks::new();
         let mut channel = self.channel(&command.line_with_sudo(&marks)?, Stdio::piped()).await?;
         let (Some(mut stdin), Some(mut stderr)) = (channel.stdin().take(), channel.stderr().take()) else {
-            return Err(SshError::NotStarted("sudo has no streams".to_string()));
+            return Err(SshError::NotStarted("cannot open sudo's stdin and stderr".to_string()));
         };
         let started = sudo.authenticate(&marks, &mut stdin, &mut stderr).await;
-        let lost = |e: io::Error| format!("lost sudo before the command started: {}", message(&e));
+        let lost =
+            |e: io::Error| format!("lost the connection to sudo before the command started: {}", message(&e));
         match started.map_err(lost).map_err(SshError::NotStarted)? {
             SudoStart::Started(errors) => {
                 *channel.stdin() = Some(stdin);

@@ -94,7 +94,7 @@ impl SshTarget<'_> {
         // A proxy command, or the ssh that `ProxyJump` starts, writes its errors to stderr. ssh itself writes
         // them to the file of `-E`.
         let errors = fs::OpenOptions::new().create(true).append(true).open(log);
-        let errors = errors.map_err(|e| format!("cannot create the log of ssh: {e}"))?;
+        let errors = errors.map_err(|e| format!("cannot create the SSH log file: {e}"))?;
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
         // A separate process group, because input at the terminal is meant for kup.
         ssh.process_group(0).kill_on_drop(true);
@@ -140,7 +140,7 @@ impl SshTarget<'_> {
 /// Returns the error messages of ssh and of the programs on the way, on one line.
 fn reason(log: &Path) -> String {
     let said = join_lines(&String::from_utf8_lossy(&fs::read(log).unwrap_or_default()), "; ");
-    if said.is_empty() { format!("ssh ended with {SSH_FAILED} and no message") } else { said }
+    if said.is_empty() { format!("ssh exited with {SSH_FAILED} and no message") } else { said }
 }
 
 impl ControlMaster {

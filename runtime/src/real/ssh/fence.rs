@@ -47,7 +47,7 @@ pub(super) fn accepted(host: &str, output: RawOutput) -> Result<RawOutput, Shell
     let errors = String::from_utf8_lossy(&output.2).into_owned();
     let Some(file) = errors.trim_end().strip_prefix(MESSAGE) else { return Ok(output) };
     Err(ShellError::Refused(format!(
-        "{host} refused the command, because another kup has taken over this run; if no other one works on it, delete \
+        "{host} refused the command, because another kup process took over this run; if none is running, delete \
          {file} on {host}"
     )))
 }

@@ -232,7 +232,10 @@ impl SshShell {
     async fn connect(&self, first: Option<&Invocation>) -> Result<Connected, ShellError> {
         // ssh would treat such a name as an option, for example `-oProxyCommand=..`.
         if self.name.is_empty() || self.name.starts_with('-') || self.name.contains(char::is_whitespace) {
-            return Err(ShellError::Refused(format!("`{}` is not a host", self.name.escape_debug())));
+            return Err(ShellError::Refused(format!(
+                "`{}` is not a valid host name",
+                self.name.escape_debug()
+            )));
         }
         let login = self.logins.attempt(REFUSAL_MEMORY).await.map_err(|why| self.not_connected(why))?;
         let config = self.shared.options.config.as_deref();
@@ -257,7 +260,10 @@ impl SshShell {
         if let Some(attempt) = at_bastion {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
-                    let why = format!("not tried: the same bastion has refused the login for {}", self.name);
+                    let why = format!(
+                        "not attempted: the same bastion already rejected the SSH credentials for {}",
+                        self.name
+                    );
                     attempt.refused((bastion::refusal(said, Address(&self.name).host()).0, why)).await;
                 }
                 _ => attempt.accepted().await,
@@ -273,7 +279,7 @@ impl SshShell {
             }
             Ok(Ok(connected)) => Ok(connected),
             Err(_) => Err(self.unreachable(format!(
-                "no connection with a working shell within 60 s: `{} true` must work",
+                "no working shell after 60 s; `{} true` must work",
                 self.by_hand("-o BatchMode=yes ")
             ))),
         }
@@ -284,7 +290,7 @@ impl SshShell {
         let Some(warn) = &self.shared.options.warn else { return };
         self.shared.retry_warning.call_once(|| {
             warn(&format!(
-                "the connection to {} closes before the login, and kup retries for {} s: {said}; `{} true` shows why",
+                "the connection to {} was closed before authentication; retrying for {} s: {said}; `{} true` shows why",
                 self.name,
                 CROWDED_TIMEOUT.as_secs(),
                 self.by_hand("-v ")
@@ -442,7 +448,9 @@ impl Shell for SshShell {
         let cat = Invocation::new(&quote::cat(path)?, is_root)?;
         match connection.run_in_channel(cat, sudo, &[], Some(&mut part)).await.map_err(|e| self.error(e))? {
             (0, _, _) => part.commit(0o600).await,
-            (quote::MISSING, _, _) => Err(ShellError::Refused(format!("{} has no `{path}`", self.name))),
+            (quote::MISSING, _, _) => {
+                Err(ShellError::Refused(format!("file not found on {}: `{path}`", self.name)))
+            }
             (_, _, errors) => Err(failed("read", path, &self.name, &errors)),
         }
     }

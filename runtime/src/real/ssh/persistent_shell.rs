@@ -83,7 +83,7 @@ impl PersistentShell {
         first: Option<&Invocation>,
     ) -> SshResult<Greeting> {
         let (Some(stdin), Some(stdout)) = (stdin, stdout) else {
-            return Err(SshError::Lost("a shell without its streams".to_string()));
+            return Err(SshError::Lost("cannot open the shell's stdin and stdout".to_string()));
         };
         let mark = format!("{:016x}{:016x}", random(), random());
         let mut shell =
@@ -152,7 +152,7 @@ async fn until(stream: &mut (dyn AsyncRead + Send + Unpin), end: &[u8]) -> SshRe
     let mut read = Vec::new();
     while !read.ends_with(end) {
         match stream.read_buf(&mut read).await {
-            Ok(0) => return Err(SshError::Lost("the shell on the node has ended".to_string())),
+            Ok(0) => return Err(SshError::Lost("the remote shell exited".to_string())),
             Ok(_) => check_size(&read)?,
             Err(e) => return Err(SshError::Lost(message(&e))),
         }

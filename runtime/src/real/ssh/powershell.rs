@@ -83,7 +83,7 @@ pub(super) fn line(command: &Command) -> Result<String, ShellError> {
         return refuse(format!("`{}` is not a Windows command", program.escape_debug()));
     };
     if !command.stdin.is_empty() {
-        return refuse("a Windows command has no standard input");
+        return refuse("Windows commands do not support standard input");
     }
     let mut script = String::new();
     for (name, value) in &command.env {

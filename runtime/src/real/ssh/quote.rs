@@ -20,7 +20,7 @@ pub(in crate::real) fn words(command: &Command, is_root: bool) -> Result<Vec<Str
     let program = program_of(command)?;
     // `env` and `sudo` treat a first word with `=` as a variable, and one that starts with `-` as an option.
     if program.is_empty() || program.contains('=') || program.starts_with('-') {
-        return refuse(format!("`{}` is not the name of a program", program.escape_debug()));
+        return refuse(format!("`{}` is not a valid command name", program.escape_debug()));
     }
     let mut words = Vec::with_capacity(command.argv.len() + 4);
     if command.root && !is_root {
@@ -43,7 +43,7 @@ pub(in crate::real) fn words(command: &Command, is_root: bool) -> Result<Vec<Str
 
 /// Returns the first word of a command.
 pub(super) fn program_of(command: &Command) -> Result<&String, ShellError> {
-    command.argv.first().map_or_else(|| refuse("a command needs a program"), Ok)
+    command.argv.first().map_or_else(|| refuse("the command is empty"), Ok)
 }
 
 /// Fails if a text cannot be the name of an environment variable.
@@ -51,7 +51,7 @@ pub(super) fn check_variable(name: &str) -> Result<(), ShellError> {
     let is_plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     match is_plain && !name.is_empty() && !name.as_bytes()[0].is_ascii_digit() {
         true => Ok(()),
-        false => refuse(format!("`{}` is not the name of a variable", name.escape_debug())),
+        false => refuse(format!("`{}` is not a valid variable name", name.escape_debug())),
     }
 }
 
@@ -334,15 +334,11 @@ mod tests {
 
     #[test]
     fn no_word_becomes_an_option_a_variable_or_a_second_command() {
-        check(Command::read(["-x"]), true, expect!["`-x` is not the name of a program"]);
-        check(Command::read(["A=b", "id"]), true, expect!["`A=b` is not the name of a program"]);
-        check(Command::read([""; 0]), true, expect!["a command needs a program"]);
+        check(Command::read(["-x"]), true, expect!["`-x` is not a valid command name"]);
+        check(Command::read(["A=b", "id"]), true, expect!["`A=b` is not a valid command name"]);
+        check(Command::read([""; 0]), true, expect!["the command is empty"]);
         check(Command::read(["a\0b"]), true, expect!["an argument contains a NUL byte"]);
-        check(
-            Command::read(["id"]).with_env("a;b", ""),
-            true,
-            expect!["`a;b` is not the name of a variable"],
-        );
+        check(Command::read(["id"]).with_env("a;b", ""), true, expect!["`a;b` is not a valid variable name"]);
         assert!(cat("etc/passwd").is_err());
     }
 }

@@ -177,7 +177,7 @@ impl Sudo {
         let here = self.gate.attempt(Duration::MAX).await.map_err(String::into_bytes)?;
         let anywhere = self.password.gate.attempt(Duration::MAX).await;
         let anywhere = anywhere.map_err(|node| {
-            format!("sudo: the password was not tried on {}, since {node} has refused it", self.node)
+            format!("sudo: the password was not tried on {}, because {node} rejected it", self.node)
         });
         Ok((here, anywhere.map_err(String::into_bytes)?))
     }
@@ -218,7 +218,7 @@ impl Sudo {
                 Ok(SudoStart::Refused(said))
             }
             Message::Prompt(_) | Message::Ended => {
-                let why = format!("sudo: the password was refused on {}", self.node);
+                let why = format!("sudo: the password was rejected on {}", self.node);
                 here.refused(why.clone()).await;
                 // If other nodes have accepted the password, only this node has a different one.
                 if anywhere.is_first() {
