@@ -43,8 +43,8 @@ impl Context {
             (Some(dir), _) => absolute(dir)?,
             (None, Some(dir)) => absolute(Path::new(&dir))?,
             (None, None) => xdg("XDG_STATE_HOME", ".local/state").ok_or_else(|| {
-                Error::environment("cannot find a folder for the runs: $HOME is not set")
-                    .hint("give one with `--state-dir DIR`")
+                Error::environment("cannot determine the state directory: $HOME is not set")
+                    .hint("pass `--state-dir DIR`")
             })?,
         };
         Ok(Store::new(dir))

@@ -108,7 +108,7 @@ impl Error {
 
     /// Adds the hint to look at a run.
     pub fn see_status(self, run: &str) -> Error {
-        self.hint(format!("look at it with `kup status {run}`"))
+        self.hint(format!("check it with `kup status {run}`"))
     }
 }
 

@@ -62,16 +62,16 @@ impl Exit {
     /// Returns the meaning of the exit code.
     pub fn meaning(self) -> &'static str {
         match self {
-            Exit::Done => "done",
-            Exit::Bug => "a bug in kup",
-            Exit::Usage => "the command line or the playbook is wrong",
+            Exit::Done => "success",
+            Exit::Bug => "internal error (a bug in kup)",
+            Exit::Usage => "invalid command line or playbook",
             Exit::Paused => "the run is paused; `kup status` shows the reason and the next command",
-            Exit::Blocked => "blocked by a check or a law; nothing was changed",
-            Exit::Compensated => "failed, and rolled back",
-            Exit::Failed => "failed, and some changes remain",
-            Exit::Locked => "another run holds the lock of this cluster",
+            Exit::Blocked => "blocked by a check or a safety rule; nothing was changed",
+            Exit::Compensated => "failed and rolled back",
+            Exit::Failed => "failed; some changes remain",
+            Exit::Locked => "another run holds the cluster lock",
             Exit::Environment => {
-                "the environment (kubeconfig, API, ssh, disk, journal) does not work; nothing was changed"
+                "cannot use the kubeconfig, API server, SSH, disk or journal; nothing was changed"
             }
         }
     }

@@ -54,7 +54,7 @@ pub(super) fn skips(saved: &RunRecord) -> Vec<Proposal> {
         if !saved.scheduler().is_to_be_skipped(addon) {
             let skip =
                 Remedy::Skip { step: short_key(saved, addon), why: "it broke the cluster".to_string() };
-            commands.push(Proposal::new(skip, "do without the add-on"));
+            commands.push(Proposal::new(skip, "skip the add-on"));
         }
     }
     commands
@@ -68,7 +68,7 @@ pub fn unapplied_correction(saved: &RunRecord) -> Option<String> {
         is_done && saved.scheduler().can_roll_back_step(*id) && saved.has_changed_file(*id)
     })?;
     Some(format!(
-        "`{}` is done, so the run does not apply later edits; to apply them, first run `{}`",
+        "`{}` is already done, so the run ignores later edits; to apply them, first run `{}`",
         saved.plan().step(addon).short_text(),
         rollback(saved, addon).line(saved)
     ))

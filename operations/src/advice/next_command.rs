@@ -22,8 +22,8 @@ use crate::{Context, one_line};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
-const AFTER_ABORT: &str = "a new run checks each step again and does the work that it finds; a rollback undoes the \
-                           changes of this run";
+const AFTER_ABORT: &str = "a new run checks every step again and does whatever is still needed; a rollback \
+                           undoes this run's changes";
 
 /// Returns the [`proposals`] for a run, with the options by which they reach it.
 pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
@@ -107,7 +107,7 @@ pub fn alternatives(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposa
 
 /// Returns the command that gives an open approval.
 pub fn approval() -> Proposal {
-    Proposal::new(Remedy::Approve, "say yes, and continue")
+    Proposal::new(Remedy::Approve, "approve and continue")
 }
 
 /// Returns the next commands that follow from the journal of a run.
@@ -140,7 +140,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     // The mode of the run decides which ways forward and back it has.
     let resume = resume(saved);
     let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
-    let purpose = if state.rollback_started { "try the rollback again" } else { "undo the whole run" };
+    let purpose = if state.rollback_started { "retry the rollback" } else { "roll back the whole run" };
     let rollback = can_roll_back.then(|| Proposal::new(Remedy::Rollback { node: None }, purpose));
     match state.mode {
         Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cx, saved)),
@@ -187,7 +187,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let ends_outage = |command: &Proposal| matches!(command.remedy(), Some(Remedy::Rollback { node: Some(node) }) if needed.contains(&node.as_str()));
     if !needs_decision && let Some(place) = commands.iter().position(ends_outage) {
         commands[..=place].rotate_right(1);
-        commands[0].purpose = "end the outage first".to_string();
+        commands[0].purpose = "resolve the outage first".to_string();
     }
     commands
 }
@@ -208,15 +208,15 @@ fn resume(saved: &RunRecord) -> Proposal {
     let purpose = if saved.state().goes_back() {
         "continue the rollback".to_string()
     } else if !addons::skips(saved).is_empty() {
-        "after you have corrected the add-on".to_string()
+        "after fixing the add-on".to_string()
     } else if saved.unsolved_failures().iter().any(|(step, _)| culprits::has_commands(saved, *step)) {
-        "after the command in the hint".to_string()
+        "after running the hinted command".to_string()
     } else if !broken.is_empty() {
-        format!("after you have repaired {}", first_of(&broken))
+        format!("after repairing {}", first_of(&broken))
     } else if all.is_empty() {
         "continue the run".to_string()
     } else {
-        "after you have fixed the cause".to_string()
+        "after fixing the cause".to_string()
     };
     Proposal::new(Remedy::resume(), purpose)
 }
@@ -233,7 +233,7 @@ pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
 
 /// Returns the command that rolls back one node.
 pub(crate) fn node_rollback(node: &str) -> Proposal {
-    Proposal::new(Remedy::Rollback { node: Some(node.to_string()) }, format!("undo the changes of {node}"))
+    Proposal::new(Remedy::Rollback { node: Some(node.to_string()) }, format!("roll back {node}"))
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
@@ -273,7 +273,7 @@ fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
         |id: &StepId| *id > last_change && plan.step(*id).node.is_none() && !summary.to_skip.contains(id);
     let wait = summary.failures().into_iter().map(|(id, _)| id).find(is_open)?;
     (!saved.state().excluded_nodes.is_empty())
-        .then(|| skip(saved, wait, "it waits for a node that was left out", "end without this wait"))
+        .then(|| skip(saved, wait, "it waits for an excluded node", "finish without this wait"))
 }
 
 /// Returns the command with the values that the failures advise. It continues the run if these values fit its plan, and otherwise
@@ -292,10 +292,10 @@ fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
         Some(Ok(None)) => None,
         Some(Ok(Some(_))) => {
             let resume = Remedy::Resume { set, without: Vec::new(), accept: Vec::new() };
-            Some(Proposal::new(resume, "continue with other settings"))
+            Some(Proposal::new(resume, "continue with new settings"))
         }
         Some(Err(_)) | None => {
-            Some(Proposal::new_run(with_values(options?, &set), "start again with other settings"))
+            Some(Proposal::new_run(with_values(options?, &set), "start over with new settings"))
         }
     }
 }
@@ -320,7 +320,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     if is_last && plan.params.get("way_back").is_some_and(|time| time.to_string() != "0s") {
         args.set_value("way_back", "0s");
     }
-    Some(Proposal::new_run(args, "finish the work in a new run"))
+    Some(Proposal::new_run(args, "finish in a new run"))
 }
 
 /// Returns whether a run replaces nodes, and all new machines have joined. The same command would remove them again.
@@ -344,13 +344,13 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
             let retry = Remedy::Retry { step: saved.plan().step(id).key.clone() };
             if is_undo && failed.failure.hint.remedies().first() == Some(&Remedy::SKIP) {
                 return vec![
-                    skip(saved, id, "edited later", "keep the later edit, and skip this undo"),
-                    Proposal::new(retry, "undo it despite the later edit"),
+                    skip(saved, id, "edited later", "keep the later edit and skip this undo"),
+                    Proposal::new(retry, "undo anyway, losing the later edit"),
                 ];
             }
             return vec![
-                Proposal::new(retry, "try the step again"),
-                skip(saved, id, "done by hand", "if its work is done"),
+                Proposal::new(retry, "retry the step"),
+                skip(saved, id, "done manually", "if you did it manually"),
             ];
         }
         // While the run goes forward, a missing control plane node must stop it.
@@ -368,14 +368,14 @@ fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let (id, failed) =
         summary.failures().into_iter().find(|(id, _)| scheduler.awaits_decision_on_undo(*id))?;
     if saved.plan().step(id).is_wait() {
-        return Some(skip(saved, id, "checked by hand", "roll back without this wait"));
+        return Some(skip(saved, id, "checked manually", "roll back without this wait"));
     }
 
     // Skipping the drain would leave its node cordoned.
     if let Some(check) = scheduler.check_before_uncordon(id)
         && !failed.failure.pauses
     {
-        return Some(skip(saved, check, "checked by hand", "uncordon without this check"));
+        return Some(skip(saved, check, "checked manually", "uncordon without this check"));
     }
-    Some(skip(saved, id, "undone by hand", "after you have undone it by hand"))
+    Some(skip(saved, id, "undone manually", "if you undid it manually"))
 }

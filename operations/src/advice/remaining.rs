@@ -28,7 +28,7 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
     }
     let mut args = saved.run_options()?;
     args.without.retain(|node| !nodes.contains(node));
-    let purpose = format!("do the same on {}", first_of(&only));
+    let purpose = format!("repeat the run on {}", first_of(&only));
     Some(Proposal::new_run(RunOptions { only, ..args }, purpose))
 }
 
@@ -41,16 +41,16 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
 
     let mut lines = Vec::new();
     if !finished.is_empty() {
-        lines.push(format!("left out: {}; a later run has finished the job", finished.join(", ")));
+        lines.push(format!("excluded: {}; completed by a later run", finished.join(", ")));
     }
     if !open.is_empty() {
         // A run from another machine does not have its command.
         let how = if is_done && load_run_options(&saved.folder).is_some() {
-            "the next command finishes the job".to_string()
+            "run the command below".to_string()
         } else {
             format!("run the same playbook with `--only {}`", shell_word(&open.join(",")))
         };
-        lines.push(format!("left out: {}; after the repair, {how}", open.join(", ")));
+        lines.push(format!("excluded: {}; once repaired, {how}", open.join(", ")));
 
         for later in later_runs(cx, saved, |_| true) {
             for node in open.iter().filter(|node| later.summary().cordoned.contains(*node)) {
@@ -62,14 +62,14 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     // This is not a next command, because it fails while the node is not in the cluster.
     let lost = exceptions(saved, Exception::Lost);
     if is_done && let Some(command) = only_for(cx, saved, lost.clone()) {
-        let joins = if lost.len() == 1 { "the lost node joins" } else { "the lost nodes join" };
-        lines.push(format!("if {joins} again: {}", command.line(saved)));
+        let joins = if lost.len() == 1 { "the lost node rejoins" } else { "the lost nodes rejoin" };
+        lines.push(format!("if {joins}: {}", command.line(saved)));
     }
 
     if saved.is_aborted() {
         for node in deleted_nodes(saved) {
             lines.push(format!(
-                "deleted by this run: {node}; join its machine with `kubeadm join`, as `kubeadm token create --print-join-command` shows it"
+                "deleted by this run: {node}; to rejoin it, run the command that `kubeadm token create --print-join-command` prints"
             ));
         }
     }

@@ -147,7 +147,7 @@ async fn unreached_of<'r>(ports: &Ports, nodes: &[&'r Node]) -> Vec<Unreached<'r
             Ok(Err(error @ (ShellError::Lost { .. } | ShellError::Refused(_)))) => {
                 Some(no_answer(error.to_string()))
             }
-            Err(_) => Some(no_answer(format!("no answer within {}s", TIMEOUT.as_secs()))),
+            Err(_) => Some(no_answer(format!("no response within {}s", TIMEOUT.as_secs()))),
         }
     };
     join_all(nodes.iter().map(|node| ask(node))).await.into_iter().flatten().collect()
@@ -194,7 +194,7 @@ fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
     let mut error = Error::environment(lines.join("\n"));
     error.hints = advice(&hosts);
     if unreached.iter().all(|one| !one.obstacle.is_refusal()) {
-        error = error.hint("`--ssh-config FILE` gives ports and keys");
+        error = error.hint("set ports and keys with `--ssh-config FILE`");
     }
     let error = error.hint("nothing was changed");
 
@@ -207,11 +207,11 @@ fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
     let are_workers = unreached.iter().all(|unreached| unreached.node.role() == "worker");
     if undoes {
         error.hint(format!(
-            "if a node is lost, roll back as far as possible: `{}`",
+            "if a node is gone for good, roll back the rest: `{}`",
             command("rollback", "--unreachable")
         ))
     } else if are_workers && saved.state().can_go_forward() && !saved.scheduler().changes_only(&names) {
-        error.hint(format!("if a worker is lost, leave it out: `{}`", command("resume", "--without")))
+        error.hint(format!("if a worker is gone for good, exclude it: `{}`", command("resume", "--without")))
     } else {
         error
     }

@@ -31,9 +31,9 @@ pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &Ru
         return Ok(());
     }
     let status = cx.global.complete(&format!("kup status {run}"));
-    let message = format!("run {run} belongs to another cluster than this kubeconfig selects");
+    let message = format!("run {run} belongs to a different cluster than the current kubeconfig context");
     Err(Error::environment(message).hint(format!(
-        "choose its cluster with `--kubeconfig` or `--context`; `{status}` shows the options it had"
+        "select its cluster with `--kubeconfig` or `--context`; `{status}` shows the original options"
     )))
 }
 
@@ -81,8 +81,8 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
         return Ok(());
     }
     let line = |ChangedNode { node, ssh, is_replaced }: &ChangedNode| match is_replaced {
-        true => format!("{node} is another machine than when run {run} started"),
-        false => format!("ssh {ssh} reaches another machine than node {node} of run {run}"),
+        true => format!("{node} has been replaced by a different machine since run {run} started"),
+        false => format!("ssh {ssh} does not reach the machine that was node {node} in run {run}"),
     };
     let mut error = Error::environment(changed.iter().map(line).collect::<Vec<_>>().join("\n"));
     if changed.iter().any(|changed| !changed.is_replaced) {
@@ -93,17 +93,17 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
     };
     let names: Vec<&str> = changed.iter().map(|changed| changed.node.as_str()).collect();
     if undoes || !changed.iter().all(is_worker) || scheduler.changes_only(&names) {
-        error = error.hint("if a machine was replaced, start a new run: it checks each step again");
+        error = error.hint("if a machine was replaced, start a new run, which checks every step again");
         let abort = saved.options.complete(&format!("kup abort {run} --why 'a new machine'"));
         return Err(error.hint(if undoes {
             String::new()
         } else {
-            format!("first abort this one: `{abort}`")
+            format!("abort this run first: `{abort}`")
         }));
     }
     let without: String = names.iter().map(|node| format!(" --without {node}")).collect();
     let resume = saved.options.complete(&format!("kup resume {run}{without}"));
-    let advice = "if a machine was replaced, leave it out here and let a new run upgrade it";
+    let advice = "if a machine was replaced, exclude it here and upgrade it in a new run";
     Err(error.hint(format!("{advice}: {resume}")))
 }
 

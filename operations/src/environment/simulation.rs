@@ -63,9 +63,9 @@ impl Simulation {
         let Some(run) = sim.strip_prefix(OF_RUN) else {
             return Simulation::parse(sim, args.seed.unwrap_or(0), &args.fault)?.with_answers(&args.answer);
         };
-        let hint = "`kup runs` lists the runs; write `--sim run:ID` with the ID of a simulated one";
+        let hint = "use `--sim run:ID` with the ID of a simulated run; list runs with `kup runs`";
         if run.is_empty() {
-            return Err(Error::usage(format!("`--sim {sim}` names no run")).hint(hint));
+            return Err(Error::usage(format!("`--sim {sim}` is missing a run ID")).hint(hint));
         }
         let saved = RunRecord::open(cx, Some(run))?;
         if !saved.is_simulated() {
@@ -74,8 +74,8 @@ impl Simulation {
         }
         let mut simulation = Simulation::load(&saved.folder)?;
         if args.seed.is_some_and(|seed| seed != simulation.seed) {
-            let message = format!("the cluster of run {} has the seed {}", saved.id(), simulation.seed);
-            return Err(Error::usage(message).hint("leave out `--seed`"));
+            let message = format!("the cluster from run {} uses seed {}", saved.id(), simulation.seed);
+            return Err(Error::usage(message).hint("omit `--seed`"));
         }
         let faults = args.fault.iter().map(|fault| parse_fault(fault, &simulation.shape));
         simulation.faults = faults.collect::<Result<_, _>>()?;
@@ -109,7 +109,7 @@ impl Simulation {
     fn with_answers(mut self, pairs: &[String]) -> Result<Simulation> {
         for pair in pairs {
             let wrong =
-                || Error::usage(format!("`--answer {pair}` has no `=`")).hint("write `--answer 'LINE=TEXT'`");
+                || Error::usage(format!("`--answer {pair}` has no `=`")).hint("use `--answer 'LINE=TEXT'`");
             let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
             let line = line.to_string();
             let output = output.to_string();
@@ -240,15 +240,15 @@ impl Simulation {
         };
         let text = std::fs::read_to_string(&path).map_err(|e| match e.kind() {
             std::io::ErrorKind::NotFound => Error::environment("its simulated cluster was not saved")
-                .hint("look at the run with `kup show`, or run the playbook again")
+                .hint("view the run with `kup show`, or run the playbook again")
                 .in_run(folder),
             _ => unreadable(&reason(&e)),
         })?;
         let first = text.lines().next().unwrap_or_default();
         let line: serde_json::Value =
-            serde_json::from_str(first).map_err(|_| unreadable("its first line is damaged"))?;
+            serde_json::from_str(first).map_err(|_| unreadable("its first line is corrupt"))?;
         if line["v"] != VERSION {
-            let why = format!("it has version {}, this kup reads version {VERSION}", line["v"]);
+            let why = format!("it has format version {}, but this kup reads version {VERSION}", line["v"]);
             return Err(unreadable(&why));
         }
         let line: Line = serde_json::from_value(line).map_err(|e| unreadable(&e.to_string()))?;
@@ -266,7 +266,9 @@ impl Simulation {
 pub fn repair(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
     if !saved.is_simulated() {
         let error = Error::usage(format!("run {} is not simulated", saved.id()));
-        return Err(error.hint(format!("kup repairs only simulated nodes; `kup why {node}` shows the cause")));
+        return Err(
+            error.hint(format!("kup can only repair simulated nodes; `kup why {node}` shows the cause"))
+        );
     }
 
     let simulation = Simulation::load(&saved.folder)?;
@@ -284,9 +286,9 @@ pub fn faulty_nodes(saved: &RunRecord) -> Vec<String> {
 fn other_run(folder: &RunDir, run: &str) -> Result<RunDir> {
     store_of(folder).and_then(|root| Store::new(root).get(run)).ok_or_else(|| {
         let message =
-            format!("the simulated cluster of run {} needs run {run}, which is missing", folder.run());
+            format!("the simulated cluster for run {} depends on run {run}, which is missing", folder.run());
         Error::environment(message)
-            .hint("import it with `kup runs unpack FILE`, or start again on a new simulated cluster")
+            .hint("import it with `kup runs unpack FILE`, or start over on a new simulated cluster")
     })
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result
             true => Err("it has more than one line".to_string()),
             false => Ok(text),
         });
-        read.map_err(|why| Error::environment(format!("cannot read the password for sudo{of}: {why}")))
+        read.map_err(|why| Error::environment(format!("cannot read the sudo password{of}: {why}")))
     };
     let common = match (&cx.global.sudo_password, cx.global.ask_sudo_password) {
         (Some(place), _) => {
@@ -95,8 +95,8 @@ pub(crate) fn error(cx: &Context, closed: Vec<NodeWithoutRoot>) -> Error {
         return Error::reported(Exit::Environment);
     }
     let nodes = asking.iter().map(|closed| closed.node.as_str()).collect::<Vec<_>>().join(", ");
-    Error::environment(format!("sudo asks for a password on {nodes}"))
-        .hint(format!("type it once: {}", typed_with("--ask-sudo-password")))
+    Error::environment(format!("sudo requires a password on {nodes}"))
+        .hint(format!("to be prompted for it once: {}", typed_with("--ask-sudo-password")))
         .hint("without a terminal: `--sudo-password 'env(NAME)'`; see `kup doc access`")
 }
 

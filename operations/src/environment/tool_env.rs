@@ -53,7 +53,7 @@ impl ToolEnv {
         // A command can run in another folder, so the paths must be absolute.
         let files = files.into_iter().map(|file| absolute(&file).unwrap_or(file));
         let list = std::env::join_paths(first.into_iter().chain(files))
-            .map_err(|_| "a path with `:` cannot be in $KUBECONFIG; rename the folder".to_string())?;
+            .map_err(|_| "paths in $KUBECONFIG cannot contain `:`; rename the directory".to_string())?;
         Ok(vec![
             ("KUBECONFIG".to_string(), list.to_string_lossy().into_owned()),
             ("HELM_KUBECONTEXT".to_string(), context),
@@ -65,7 +65,7 @@ impl ToolEnv {
     /// Returns the path of a kubeconfig that only selects a context.
     fn select(&self, context: &str) -> Result<PathBuf, String> {
         let folder = self.folder.as_deref();
-        let folder = folder.ok_or("kup has no folder for its files; add `--state-dir DIR`")?;
+        let folder = folder.ok_or("kup has no state directory; pass `--state-dir DIR`")?;
         let written = self.write(folder, context);
         written.map_err(|error| format!("cannot write to `{}`: {}", folder.display(), reason(&error)))
     }

@@ -23,22 +23,22 @@ pub fn read(path: &Path, kind: &str) -> Result<String> {
     let file = File::open(path).map_err(failed)?;
     let about = file.metadata().map_err(failed)?;
     if about.is_dir() {
-        let hint = format!("name a {kind}, which is a file");
-        return Err(Error::usage(format!("`{name}` is a folder")).hint(hint));
+        let hint = format!("pass the path to a {kind}");
+        return Err(Error::usage(format!("`{name}` is a directory")).hint(hint));
     }
     let mut bytes = Vec::with_capacity(about.len().min(MAX_BYTES) as usize);
     // Limit the number of bytes, because the size of a pipe or a growing file is unknown.
     file.take(MAX_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > MAX_BYTES {
         let size = about.len().max(bytes.len() as u64) >> 20;
-        let message = format!("`{name}` is {size} MiB; a {kind} has at most {} MiB", MAX_BYTES >> 20);
+        let message = format!("`{name}` is {size} MiB; the limit for a {kind} is {} MiB", MAX_BYTES >> 20);
         return Err(Error::usage(message).hint("is this the file you meant?"));
     }
     let text = text(&format!("`{name}`"), bytes, kind)?;
     if text.trim().is_empty() {
         let hint = match kind {
-            PLAYBOOK => "begin with `playbook \"what it does\"` and a `stage`",
-            "hosts file" => "name a host: `[[host]]`, and below it `name = \"w1\"`",
+            PLAYBOOK => "start with `playbook \"what it does\"` and a `stage`",
+            "hosts file" => "add a host: a `[[host]]` line, followed by `name = \"w1\"`",
             _ => "",
         };
         return Err(Error::usage(format!("`{name}` is empty")).hint(hint));
@@ -49,9 +49,7 @@ pub fn read(path: &Path, kind: &str) -> Result<String> {
 /// Returns the error for a file that cannot be read. For a missing file, it suggests a similar name.
 pub fn unreadable(path: &Path, error: &std::io::Error) -> Error {
     match error.kind() {
-        ErrorKind::NotFound => {
-            Error::usage(format!("there is no file `{}`", path.display())).hint(near(path))
-        }
+        ErrorKind::NotFound => Error::usage(format!("file not found: `{}`", path.display())).hint(near(path)),
         _ => Error::of_file(Exit::Usage, "read", path, error),
     }
 }
@@ -114,10 +112,10 @@ fn near(path: &Path) -> String {
     };
     let wanted = path.file_name().unwrap_or_default().to_string_lossy();
     if crate::library::shipped::all().any(|playbook| playbook.name == wanted.trim_end_matches(".kup")) {
-        return format!("kup ships this one: `std/{}`", wanted.trim_end_matches(".kup"));
+        return format!("did you mean the built-in playbook `std/{}`?", wanted.trim_end_matches(".kup"));
     }
     let Ok(entries) = std::fs::read_dir(folder) else {
-        return format!("there is no folder `{}` either", folder.display());
+        return format!("the directory `{}` does not exist either", folder.display());
     };
     let names = entries.filter_map(|e| Some(e.ok()?.file_name().to_string_lossy().into_owned()));
     let extension = path.extension().map_or(String::new(), |e| format!(".{}", e.to_string_lossy()));
@@ -135,10 +133,10 @@ pub(crate) fn in_plain_words(message: &str) -> String {
         "a nonzero usize" => "a number of at least 1, such as `2`",
         "usize" | "u64" => "a number of at least 0, such as `2`",
         "i32" => "a number such as `2`",
-        "a string" => "a text in quotes",
-        "path string" => "a path in quotes",
+        "a string" => "a quoted string",
+        "path string" => "a quoted path",
         "a boolean" => "`true` or `false`, without quotes",
-        "a sequence" => "a list such as `[\"a\", \"b\"]`, or tables that begin with `[[NAME]]`",
+        "a sequence" => "a list such as `[\"a\", \"b\"]`, or tables that start with `[[NAME]]`",
         "a map" => "a table such as `{ name = \"value\" }`",
         "struct Access" => "a table such as `{ context = \"blue\" }`",
         _ => expected,
@@ -153,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_message_names_no_type_of_this_program() {
-        assert_eq!(in_plain_words("wrong type, expected a string"), "wrong type, expected a text in quotes");
+        assert_eq!(in_plain_words("wrong type, expected a string"), "wrong type, expected a quoted string");
         assert_eq!(in_plain_words("expected `]`"), "expected `]`");
     }
 }

@@ -24,8 +24,8 @@ pub fn open(cx: &Context, fleet: &Fleet, position: usize) -> Result<()> {
         let bytes = file::read(&fleet.file).map_err(|e| failed("read", e))?;
         let old = file::text(bytes.clone()).ok();
         let new = old.and_then(|old| with_open(&old, position, version)).ok_or_else(|| {
-            Error::usage(format!("cannot change the wave `{}` in `{name}`", wave.name))
-                .hint(format!("write into this wave: `open = \"{version}\"`"))
+            Error::usage(format!("cannot update wave `{}` in `{name}`", wave.name))
+                .hint(format!("add this to the wave: `open = \"{version}\"`"))
         })?;
         fs::write(&fleet.file, file::encoded_like(&bytes, &new)).map_err(|e| failed("write", e))?;
         cx.report(Notice::GateWritten { file: &fleet.file, version });

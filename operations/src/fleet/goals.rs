@@ -86,7 +86,7 @@ pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<V
         let own;
         (own, later) = later.split_at(fleet.waves[i].clusters.len());
         if let Some(version) = begun_version(own, today).filter(|version| **version < chosen.version) {
-            let reason = format!("{version} was chosen when the wave `{}` began", fleet.waves[i].name);
+            let reason = format!("{version} was chosen when wave `{}` started", fleet.waves[i].name);
             chosen = Chosen { version: version.clone(), reason };
         }
         let is_canary = later.iter().any(|facts| facts.is_older_than(&chosen.version));
@@ -163,13 +163,13 @@ impl WaveGoal<'_> {
         let done = facts.done_with(self.version);
         if version < self.version {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
-            let why = format!("it had {}, and now a node has {version}", self.version);
+            let why = format!("it was on {}, but a node now runs {version}", self.version);
             let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
             let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterState::Failed, why) };
             return done.is_some().then_some(failed);
         }
         if self.is_canary && !not_ready.is_empty() {
-            return Some(line(ClusterState::Failed, format!("nodes are not ready: {}", first_of(not_ready))));
+            return Some(line(ClusterState::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
         }
         let why = match self.today.patches.why_bad(version) {
             Some(why) => format!("{version} {why}"),
@@ -219,7 +219,7 @@ impl Facts {
         }
         let key = fleet.key(&Cluster { goal: Some(goal.clone()), ..cluster.clone() });
         let next = vec![cx.global.complete(&format!("kup status {key}"))];
-        let why = format!("{} {why}, so only a person continues or aborts its run", goal.version);
+        let why = format!("{} {why}, so its run must be resumed or aborted manually", goal.version);
         Some(Goal { settled: Some(ClusterLine { why, next, is_parked: false, ..line }), ..goal })
     }
 
@@ -249,8 +249,7 @@ fn look(cx: &Context, fleet: &Fleet, cluster: &Cluster) -> Result<Seen> {
         let kube = environment.connect(&cx).await?.kube;
         let kube = kube.ok_or_else(|| Error::environment("it has no API server"))?;
         let inventory = tokio::time::timeout(TIMEOUT, stdlib::inventory::cluster(&kube)).await;
-        let inventory =
-            inventory.map_err(|_| Error::environment("its API server does not list the nodes"))?;
+        let inventory = inventory.map_err(|_| Error::environment("timed out listing its nodes"))?;
         Seen::of(&inventory.map_err(|failure| Error::environment(failure.message))?)
     };
     if environment.is_real() { super::runtime()?.block_on(read) } else { sim::runtime().block_on(read) }
@@ -260,7 +259,7 @@ impl Seen {
     fn of(inventory: &Inventory) -> Result<Seen> {
         let nodes = || inventory.nodes.values();
         if let Some(node) = nodes().find(|node| node.kubelet.is_none()) {
-            return Err(Error::environment(format!("the node `{}` reports no version", node.name)));
+            return Err(Error::environment(format!("node `{}` reports no version", node.name)));
         }
         let oldest = nodes().flat_map(|node| &node.kubelet).chain(&inventory.version).min();
         let version = oldest.cloned().ok_or_else(|| Error::environment("it reports no version"))?;

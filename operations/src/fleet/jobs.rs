@@ -97,9 +97,9 @@ fn check(fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: Job) -> Result<Job> {
     let annotations = job.metadata.annotations.as_ref();
     let has = |name: &str, value: &str| annotations.and_then(|all| all.get(name)).is_some_and(|v| v == value);
     let different = if !has(REQUEST, &fleet.request()) {
-        "another playbook or other parameters"
+        "a different playbook or different parameters"
     } else if !has(CLUSTERS, &clusters(wave)) {
-        "other clusters"
+        "different clusters"
     } else {
         return Ok(job);
     };
@@ -131,7 +131,7 @@ pub(super) fn read(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found
     let global = GlobalOptions { journal: Some(journals(jobs)), ..cx.global.clone() };
     let of_runs = cx.with_options(global);
     let of_wave = |(wave, job): (&Wave, Option<Job>)| {
-        let missing = format!("there is no Job `{}` in namespace `{}`", name(fleet, wave), jobs.namespace);
+        let missing = format!("Job `{}` not found in namespace `{}`", name(fleet, wave), jobs.namespace);
         let job = job
             .ok_or_else(|| Error::usage(missing).hint(format!("create it: {}", apply_command(cx, fleet))))?;
         of_job(&of_runs, fleet, jobs, wave, &job)
@@ -219,7 +219,7 @@ pub fn create(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let existing = list(cx, fleet, jobs, Api::Required)?.unwrap_or_default();
     let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
     let objects = runtime::yaml::documents(&super::manifests(cx, fleet)?, runtime::yaml::Dialect::Manifest);
-    let objects = objects.map_err(|_| Error::new(Exit::Bug, "the manifests of the fleet are not valid"))?;
+    let objects = objects.map_err(|_| Error::new(Exit::Bug, "the fleet's manifests are invalid"))?;
     let create = async |all: kube::Api<Job>| {
         let client = all.into_client();
         let params = PatchParams::apply(MANAGER).force();

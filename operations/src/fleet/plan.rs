@@ -210,5 +210,5 @@ fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
     let known = known.iter().map(String::as_str);
     let name = &cluster.name;
     let near = dsl::nearest(&cluster.name, known).unwrap_or("...");
-    Error::environment(format!("{}; write under `[cluster.{name}]`: `context = \"{near}\"`", plain.message))
+    Error::environment(format!("{}; add `context = \"{near}\"` under `[cluster.{name}]`", plain.message))
 }

@@ -191,7 +191,7 @@ impl ClusterLine {
             Mode::Finished(Outcome::Paused) | Mode::Paused => (ClusterState::Paused, paused()),
             Mode::Going | Mode::Stopping | Mode::RollingBack if alive => (ClusterState::Running, None),
             Mode::Going | Mode::Stopping | Mode::RollingBack => {
-                (ClusterState::Paused, Some("its kup process has ended".to_string()))
+                (ClusterState::Paused, Some("its kup process exited".to_string()))
             }
         };
         let is_rolled_back = scheduler.state().mode == Mode::Finished(Outcome::Compensated);
@@ -226,12 +226,12 @@ impl ClusterLine {
     fn with_drift(self, cluster: &Cluster, of_wave: Option<(Wait, String)>) -> ClusterLine {
         let Some(drift) = &cluster.drift else { return self };
         let window = cluster.window_opens().map(|opens| (Wait::Window, format!("its window opens {opens}")));
-        let due = || (Wait::Apply, "the next `kup fleet apply` begins or continues its upgrade".to_string());
+        let due = || (Wait::Apply, "the next `kup fleet apply` starts or resumes its upgrade".to_string());
         let wait = match self.state {
             ClusterState::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
             ClusterState::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
             ClusterState::Done if drift.behind == Some(true) => {
-                Some((Wait::Wave, "a wave first finishes an older version".to_string()))
+                Some((Wait::Wave, "a wave must finish an older version first".to_string()))
             }
             ClusterState::Running
             | ClusterState::Paused
@@ -496,7 +496,7 @@ impl Progress {
 impl WaveLine {
     /// Returns the state for people.
     pub fn text(&self) -> String {
-        self.until.map_or_else(|| word(self.state), |until| format!("waits until {}", time(until)))
+        self.until.map_or_else(|| word(self.state), |until| format!("waiting until {}", time(until)))
     }
 
     /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of this wave.
@@ -520,8 +520,7 @@ impl WaveLine {
     fn predicate(&self) -> String {
         match (self.state == WaveState::Failed, self.until) {
             (true, _) => "has failed".to_string(),
-            (false, Some(_)) => self.text(),
-            (false, None) => format!("is {}", self.text()),
+            (false, _) => format!("is {}", self.text()),
         }
     }
 }

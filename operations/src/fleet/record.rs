@@ -146,10 +146,10 @@ impl Record {
                 let name = &cluster.name;
                 let then = &last.request;
                 let message =
-                    format!("the command for `{name}` was `{then}` when it began, and is `{now}` now");
+                    format!("the command for `{name}` has changed from `{then}` to `{now}` since it started");
                 return Err(Error::usage(message)
                     .hint(fleet.other_upgrade())
-                    .hint(format!("to continue this one, undo the change in `{}`", fleet.file.display())));
+                    .hint(format!("to continue this one, revert the change in `{}`", fleet.file.display())));
             }
             // The run has not begun, for example because of a mistake that is corrected now. Or it is done, and the file
             // now has a `target`.
@@ -191,8 +191,8 @@ impl Record {
         match lock_alone(&file) {
             Ok(()) => Ok(file),
             Err(TryLockError::WouldBlock) => {
-                Err(Error::new(Exit::Locked, "another `kup fleet run` works on this fleet")
-                    .hint("look at it with `kup fleet status`"))
+                Err(Error::new(Exit::Locked, "another `kup fleet run` is already running for this fleet")
+                    .hint("check it with `kup fleet status`"))
             }
             Err(TryLockError::Error(error)) => Err(failed(error)),
         }

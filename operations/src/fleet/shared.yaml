@@ -14,7 +14,7 @@ metadata:
   name: kup
   namespace: {namespace}
 ---
-# The pods keep the journals of their runs in Secrets. They cannot read the Secrets with the credentials.
+# The pods store their run journals in Secrets. They cannot read the Secrets that hold cluster credentials.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -31,7 +31,7 @@ pub struct Target {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(
     untagged,
-    expecting = "write `true`, `false`, or the newest allowed version, such as `\"v1.36.8\"` or `\"v1.36\"`"
+    expecting = "expected `true`, `false`, or the newest allowed version, such as `\"v1.36.8\"` or `\"v1.36\"`"
 )]
 pub(super) enum Open {
     All(bool),
@@ -106,7 +106,7 @@ impl Target {
         }
         let news = self.learn(cx, &mut patches);
         let chosen = self.choose(cx, &patches).map_err(|why| {
-            let hint = "write another `target`, such as `\"v1.36.8\"`, or use newer tables: `kup doc fleets`";
+            let hint = "set a different `target`, such as `\"v1.36.8\"`, or use newer data tables; see `kup doc fleets`";
             Error::new(Exit::Blocked, format!("`{}`: `target`: {why}", fleet.file.display())).hint(hint)
         })?;
         Ok(Today { chosen, patches, takes_window, news })
@@ -157,9 +157,13 @@ fn stable(url: &str, minor: Minor) -> Result<Version, String> {
     let is_patch = |version: &Version| version.minor() == minor && !version.is_prerelease();
     match answer.status {
         0 => Err(answer.error),
-        200 => {
-            answer.body.trim().parse().ok().filter(is_patch).ok_or(format!("it names no patch of {minor}"))
-        }
-        status => Err(format!("the status is {status}")),
+        200 => answer
+            .body
+            .trim()
+            .parse()
+            .ok()
+            .filter(is_patch)
+            .ok_or(format!("the response is not a {minor} patch version")),
+        status => Err(format!("HTTP status {status}")),
     }
 }

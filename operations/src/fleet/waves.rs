@@ -101,8 +101,12 @@ fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -
     for cluster in &clusters {
         let found = of_cluster(cx, fleet, record, cluster, true);
         if !found.needs_new_run {
-            return Err(Error::usage(format!("`{}` needs no other run: {}", cluster.name, found.text()))
-                .hint(format!("`{}` continues the fleet", command(cx, fleet, fleet.action()))));
+            return Err(Error::usage(format!(
+                "`{}` does not need a new run: {}",
+                cluster.name,
+                found.text()
+            ))
+            .hint(format!("continue the fleet with `{}`", command(cx, fleet, fleet.action()))));
         }
     }
     for cluster in clusters {

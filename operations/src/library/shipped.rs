@@ -137,13 +137,15 @@ pub fn find(path: &Path) -> Option<Result<Shipped>> {
     Some(known.ok_or_else(|| {
         if extensions().any(|extension| extension.name == wanted) {
             let hint = format!("add it to a playbook: `--with {STD}{wanted}`");
-            return Error::usage(format!("`{STD}{wanted}` is an extension, and no playbook")).hint(hint);
+            return Error::usage(format!("`{STD}{wanted}` is an extension, not a playbook")).hint(hint);
         }
         let hint = match dsl::nearest(wanted, all().map(|playbook| playbook.name)) {
             Some(name) => format!("did you mean `{STD}{name}`?"),
-            None => "`kup doc playbooks` lists them; a file of your own ends in `.kup`".to_string(),
+            None => {
+                "list them with `kup doc playbooks`; your own playbook files must end in `.kup`".to_string()
+            }
         };
-        Error::usage(format!("kup ships no playbook `{STD}{wanted}`")).hint(hint)
+        Error::usage(format!("unknown built-in playbook `{STD}{wanted}`")).hint(hint)
     }))
 }
 

@@ -96,8 +96,8 @@ fn hash(content: Vec<u8>) -> String {
 /// Returns the error for a link in a package. Its target is not in the lock file, and could change.
 pub(crate) fn not_a_file(path: &str) -> Error {
     let path = one_line(path);
-    Error::usage(format!("`{path}` is not a plain file: a package cannot have links or submodules"))
-        .hint("replace it with a copy, or name a folder without it: `URL//FOLDER@TAG`")
+    Error::usage(format!("`{path}` is not a regular file; a package cannot contain symlinks or submodules"))
+        .hint("replace it with a copy, or use a directory without it: `URL//DIR@TAG`")
 }
 
 /// Copies the files of a package, with their modes.

@@ -55,7 +55,7 @@ pub struct Package {
 impl Package {
     /// Returns the version for messages, such as `v1.2 (0123456789ab)`.
     pub fn version(&self) -> String {
-        let Some(commit) = &self.commit else { return "a plain folder".to_string() };
+        let Some(commit) = &self.commit else { return "a local directory".to_string() };
         one_line(&format!("{} ({commit:.12})", self.reference.as_deref().unwrap_or("HEAD")))
     }
 }
@@ -93,12 +93,11 @@ impl Project {
         if lock.symlink_metadata().is_err() {
             return Ok(Project { root, ..Project::default() });
         }
-        let broken = |error: Error| error.hint("kup writes this file; restore it from your version control");
+        let broken = |error: Error| error.hint("kup generates this file; restore it from version control");
         let text = loader::read(&lock, "lock file").map_err(broken)?;
         let Lock { package: packages } = loader::toml(&lock, &text).map_err(broken)?;
         if let Some(name) = packages.keys().find(|name| !is_name(name)) {
-            let message =
-                format!("`{}`: `{}` cannot be the name of a package", lock.display(), one_line(name));
+            let message = format!("`{}`: `{}` is not a valid package name", lock.display(), one_line(name));
             return Err(broken(Error::usage(message)));
         }
         Ok(Project { root, packages, staged: BTreeMap::new() })
@@ -110,9 +109,9 @@ impl Project {
             let names: Vec<&str> = self.packages.keys().map(String::as_str).collect();
             let hint = match names.as_slice() {
                 [] => "add one with `kup add URL@TAG`".to_string(),
-                names => format!("{LOCK} has {}", names.join(", ")),
+                names => format!("{LOCK} lists {}", names.join(", ")),
             };
-            Error::usage(format!("there is no package `{}`", one_line(name))).hint(hint)
+            Error::usage(format!("unknown package `{}`", one_line(name))).hint(hint)
         })
     }
 
@@ -163,13 +162,11 @@ impl Project {
             false => format!("cd {} && kup update", shell_word(&self.root.to_string_lossy())),
         };
         let lock = short(self.root.join(LOCK));
-        Err(Error::usage(format!(
-            "the files of a package differ from `{}`:{}",
-            lock.display(),
-            lines.concat()
-        ))
-        .hint(format!("to discard the changes, fetch the locked files again: `{update} --restore{names}`"))
-        .hint(format!("to keep the changes: `{update} --accept{names}`")))
+        Err(Error::usage(format!("package files differ from `{}`:{}", lock.display(), lines.concat()))
+            .hint(format!(
+                "to discard the changes, fetch the locked files again: `{update} --restore{names}`"
+            ))
+            .hint(format!("to keep the changes: `{update} --accept{names}`")))
     }
 }
 

@@ -19,17 +19,16 @@ pub fn parse(project: &Project, text: &str) -> Result<Package> {
     // In `host:path@ref`, the colon does not begin a password.
     if text.contains("://") && Address(&text[..start]).has_login() {
         let plain = shell_word(&Address(text).without_login());
-        let message = "the address has a user or a password, and kup would write it into kup.lock";
-        return Err(Error::usage(message)
-            .hint(format!("let a credential helper of git provide them, and name only {plain}")));
+        let message = "the URL contains credentials, which would be written to kup.lock";
+        return Err(Error::usage(message).hint(format!("use a Git credential helper, and pass only {plain}")));
     }
     let at = text[start..].rfind('@').filter(|_| !Path::new(text).is_dir()).map(|at| start + at);
     let (source, reference) = at.map_or((text, None), |at| (&text[..at], Some(&text[at + 1..])));
     let (mut address, folder) = split(source);
     let is_wrong = |text: &str| text.is_empty() || text.starts_with('-') || text.contains("//");
     if address.is_empty() || reference.is_some_and(is_wrong) || folder.split('/').any(|part| part == "..") {
-        return Err(Error::usage(format!("`{}` is not the address of a package", one_line(text)))
-            .hint("write `URL@TAG`, or `URL//FOLDER@TAG` for a folder in the repository"));
+        return Err(Error::usage(format!("`{}` is not a valid package source", one_line(text)))
+            .hint("use `URL@TAG`, or `URL//DIR@TAG` for a subdirectory of the repository"));
     }
     // The command can run in a subfolder, and the lock file is the same for all users.
     let from_root = relative(&project.root, &normalized(Path::new(address)));
@@ -87,8 +86,8 @@ impl Source {
         let is_local = path_start(address) == 0;
         let place = if is_local { project.root.join(address) } else { PathBuf::from(address) };
         if is_local && !place.exists() {
-            return Err(Error::usage(format!("there is no folder `{}`", normalized(&place).display()))
-                .hint("an address looks like `https://HOST/REPOSITORY@TAG` or `git@HOST:REPOSITORY@TAG`"));
+            return Err(Error::usage(format!("directory not found: `{}`", normalized(&place).display()))
+                .hint("a Git source looks like `https://HOST/REPOSITORY@TAG` or `git@HOST:REPOSITORY@TAG`"));
         }
         let is_repository = [".git", "HEAD"].iter().any(|name| place.join(name).exists());
         if is_local && !is_repository && package.reference.is_none() && package.commit.is_none() {
@@ -97,7 +96,7 @@ impl Source {
         let failed = |e: Error| Error { message: format!("cannot fetch `{address}`: {}", e.message), ..e };
         let mut command = Command::new("git");
         run(command.args(["clone", "--quiet", "--bare", "--template=", "--"]).arg(&place).arg(&clone))
-            .map_err(|e| failed(e).hint("nothing was changed; `git clone` must work with this address"))?;
+            .map_err(|e| failed(e).hint("nothing was changed; `git clone` must work with this URL"))?;
         let mut repository = Repository { clone, source: package.source.clone(), refs: Vec::new() };
         let refs = repository.git(&["for-each-ref", "--sort=-creatordate", "--format=%(refname)"])?;
         repository.refs = String::from_utf8_lossy(&refs).lines().map(str::to_string).collect();
@@ -160,7 +159,7 @@ impl Repository {
         let shown = one_line(name);
         if ["tags", "heads"].iter().all(|kind| self.refs.contains(&format!("refs/{kind}/{name}"))) {
             return Err(Error::usage(format!("`{shown}` is both a tag and a branch of `{address}`"))
-                .hint(format!("write `@tags/{shown}` or `@heads/{shown}`")));
+                .hint(format!("use `@tags/{shown}` or `@heads/{shown}`")));
         }
         let found = self.git(&["rev-parse", "--verify", "--end-of-options", &format!("{name}^{{commit}}")]);
         if let Ok(commit) = found {
@@ -168,8 +167,11 @@ impl Repository {
         }
         let names: Vec<&str> =
             self.refs.iter().filter_map(|name| name.splitn(3, '/').nth(2)).take(8).collect();
-        let hint =
-            if names.is_empty() { "it is empty".into() } else { format!("it has {}", names.join(", ")) };
+        let hint = if names.is_empty() {
+            "the repository is empty".into()
+        } else {
+            format!("available: {}", names.join(", "))
+        };
         Err(Error::usage(format!("`{address}` has no tag, branch or commit `{shown}`")).hint(hint))
     }
 
@@ -177,13 +179,13 @@ impl Repository {
     fn write(&self, commit: &str, into: &Path) -> Result<()> {
         let (address, folder) = split(&self.source);
         let list = self.git(&["ls-tree", "-r", "-z", &format!("{commit}:{folder}")]).map_err(|_| {
-            Error::usage(format!("`{address}` has no folder `{folder}` in the commit {commit:.12}"))
+            Error::usage(format!("`{address}` has no directory `{folder}` at commit {commit:.12}"))
         })?;
         for entry in String::from_utf8_lossy(&list).split_terminator('\0') {
             // An entry is `MODE TYPE OBJECT<tab>PATH`.
             let (about, path) = entry.split_once('\t').unwrap_or_default();
             if path.contains('\u{fffd}') || path.split('/').any(|part| matches!(part, "" | "." | "..")) {
-                return Err(Error::usage(format!("`{}` cannot be a path in a package", one_line(path))));
+                return Err(Error::usage(format!("`{}` is not a valid path in a package", one_line(path))));
             }
             let mode = match about.split(' ').next() {
                 _ if files::is_left_out(path) => continue,

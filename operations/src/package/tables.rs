@@ -51,7 +51,7 @@ pub(crate) fn use_those_of_run(cx: &Context, stored: &StoredPlan) {
     let texts = &stored.plan.files.tables;
     let mut tables = Tables::default();
     for (name, text) in texts {
-        match TableFile::new(name, "the plan of this run", text) {
+        match TableFile::new(name, "this run's plan", text) {
             Ok(table) => drop(tables.newer.insert(name.clone(), table)),
             // A run must be able to end, also with another version of kup.
             Err(why) => {

@@ -9,17 +9,19 @@ use crate::{Error, Result, one_line, shell_word};
 pub fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool> {
     match project.packages.get(name) {
         Some(old) if old.source != wanted.source => {
-            let message = format!("there is already a package `{name}`, from `{}`", old.source);
-            Err(Error::usage(message).hint(other_name).hint(format!("or first: `kup remove {name}`")))
+            let message = format!("package `{name}` already exists, from `{}`", old.source);
+            Err(Error::usage(message)
+                .hint(other_name)
+                .hint(format!("or remove it first: `kup remove {name}`")))
         }
         Some(old) if old.reference != wanted.reference => {
             let update = shell_word(&format!("{name}@{}", wanted.reference.as_deref().unwrap_or("HEAD")));
-            let message = format!("there is already a package `{name}`, at {}", old.version());
+            let message = format!("package `{name}` already exists, at {}", old.version());
             Err(Error::usage(message).hint(format!("to see what changes: `kup update {update}`")))
         }
         None if project.folder(name).symlink_metadata().is_ok() => {
-            let message = format!("`lib/{name}` exists, and is not a package in kup.lock");
-            Err(Error::usage(message).hint(format!("move it away, or {other_name}")))
+            let message = format!("`lib/{name}` exists, but is not a package in kup.lock");
+            Err(Error::usage(message).hint(format!("move it elsewhere, or {other_name}")))
         }
         old => Ok(old.is_some()),
     }
@@ -45,8 +47,8 @@ pub fn fetch_next(change: &mut Change, name: &str, named: Option<String>) -> Res
         let was = old.version();
         let is = new.version();
         let word = shell_word(&format!("{name}@{tag}"));
-        return Err(Error::usage(format!("the tag of `{name}` has moved: it was {was}, and is {is}")).hint(
-            format!("nothing was changed; ask its authors why, and look at `kup update {word} --dry-run`"),
+        return Err(Error::usage(format!("the tag for `{name}` has moved from {was} to {is}")).hint(
+            format!("nothing was changed; ask its maintainers why, and review `kup update {word} --dry-run`"),
         ));
     }
     Ok(true)
@@ -78,8 +80,9 @@ pub fn fetch_locked(change: &mut Change, name: &str) -> Result<bool> {
     let source = change.open(name, &old)?;
     let differences = files::compare(&old.files, &change.fetch(name, &source, old.clone())?.files);
     if let Some((file, _)) = differences.iter().find(|(file, _)| !old.accepted.contains(file)) {
-        let message = format!("`{}` of `{}` does not have the hash in kup.lock", one_line(file), old.source);
-        return Err(Error::usage(message).hint("restore lib/ and kup.lock from your version control"));
+        let message =
+            format!("`{}` from `{}` does not match its hash in kup.lock", one_line(file), old.source);
+        return Err(Error::usage(message).hint("restore lib/ and kup.lock from version control"));
     }
     Ok(true)
 }

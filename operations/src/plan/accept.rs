@@ -25,9 +25,9 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
     if !accept.is_empty() && !one_each && reasons.len() != 1 {
         let message = match reasons.len() {
             0 => "`--accept` needs a reason".to_string(),
-            some => format!("{} findings are accepted, and {some} reasons are given", accept.len()),
+            some => format!("got {} `--accept` but {some} `--why` options", accept.len()),
         };
-        let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
+        let hint = "add one `--why \"...\"` for all findings, or one for each `--accept`";
         return Err(Error::usage(message).hint(hint));
     }
 
@@ -49,10 +49,10 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
 pub(crate) fn check_reason(why: &str) -> Result<()> {
     let message = match why.trim() {
         "" => "`--why` is empty",
-        "..." => "`--why` is still the `...` of the proposed command",
+        "..." => "`--why` still contains the placeholder `...`",
         _ => return Ok(()),
     };
-    Err(Error::usage(message).hint("write the reason for the readers of the report"))
+    Err(Error::usage(message).hint("state your reason; it appears in the report"))
 }
 
 /// Splits `disk-space@w1,w3` into its findings. With `?` at the end, each finding ends with it.
@@ -67,10 +67,10 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
         None => (wanted, Vec::new()),
     };
     let Some(known) = kinds.iter().find(|known| known.name == kind) else {
-        let error = Error::usage(format!("no check has a finding `{kind}`"));
+        let error = Error::usage(format!("unknown finding `{kind}`"));
         let near = near(kind, kinds.iter().map(|kind| kind.name.as_str()));
         return Err(match near.as_slice() {
-            [] => error.hint("a refused plan names its findings: `kup plan` shows them"),
+            [] => error.hint("`kup plan` lists the findings that block a run"),
             near => error.hint(format!("did you mean `{}`?", near.join("`, or `"))),
         });
     };
@@ -81,13 +81,12 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
     // The kind of the finding decides whether it needs a place.
     match (known.place, places.as_slice()) {
         (Place::Cluster | Place::Applications, []) => Ok(vec![kind.to_string()]),
-        (Place::Cluster, _) => {
-            Err(Error::usage(format!("`{kind}` has no place")).hint(format!("write `--accept {kind}`")))
-        }
+        (Place::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
+            .hint(format!("use `--accept {kind}`"))),
         (place, places) if places.is_empty() || places.contains(&"") => {
             let place = if place == Place::Node { "NODE" } else { "NAME" };
-            Err(Error::usage(format!("`{wanted}` does not say where"))
-                .hint(format!("write `--accept {kind}@{place}`, as the refusal names it")))
+            Err(Error::usage(format!("`{wanted}` needs a node or object name"))
+                .hint(format!("use `--accept {kind}@{place}`, as shown in the plan")))
         }
         (_, places) => Ok(places.iter().map(|place| named(kind, place)).collect()),
     }
@@ -127,9 +126,9 @@ pub fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Ac
 /// Lets the steps that the rehearsal could not judge block the run. They are only warnings if a person has accepted this, and in
 /// a shipped playbook, which has its own tests.
 pub(crate) fn require_for_unjudged(planned: &mut Planned, is_shipped: bool) {
-    let hint = "check yourself that these steps break no law, for example that they need no drain";
+    let hint = "confirm that these steps violate no safety rule, for example that they need no drain";
     for (id, why) in std::mem::take(&mut planned.rehearsed.unjudged) {
-        let finding = UNJUDGED_STEPS.here(format!("not judged: {why}")).with_hint(hint);
+        let finding = UNJUDGED_STEPS.here(format!("unverified: {why}")).with_hint(hint);
         let place = planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name());
         if let Some(place) = place {
             Arc::make_mut(&mut planned.plan).accepted[place].found = true;

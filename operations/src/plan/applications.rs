@@ -9,7 +9,7 @@ use engine::params::ParamError;
 use engine::plan::Plan;
 use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
 
-const GATES: &str = "`kup doc gates` describes the file";
+const GATES: &str = "see `kup doc gates` for the file format";
 
 fn error(message: String, hint: &str) -> ParamError {
     ParamError { message, hint: hint.to_string(), missing: None }
@@ -24,9 +24,9 @@ pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
         return Err(error(message, HOW_TO_WRITE));
     }
     if settings.harm.is_some() && settings.urls.is_empty() {
-        let hint = "add `--set url=https://shop.example/healthz`; `api_harm` is the budget of the API";
+        let hint = "add `--set url=https://shop.example/healthz`; for the API server, use `api_harm`";
         return Err(error(
-            "`harm` is the budget of each address in `url`, and `url` is empty".to_string(),
+            "`harm` limits the downtime of each URL in `url`, but `url` is empty".to_string(),
             hint,
         ));
     }

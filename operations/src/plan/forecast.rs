@@ -89,7 +89,7 @@ fn play_through(planned: &mut Planned, durations: Durations) {
     let has_pods = planned.drains.cluster.is_some();
     let Some(usual) = planned.estimate(&planned.plan, Pace::Usual, None) else {
         if has_pods {
-            planned.drains.unknown.push("kup cannot play this run through to its end".to_string());
+            planned.drains.unknown.push("kup cannot simulate this run to completion".to_string());
         }
         return;
     };

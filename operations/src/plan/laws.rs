@@ -72,7 +72,7 @@ pub fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
     if !unjudged.is_empty() {
         let lines = shortened(unjudged.iter().map(line), LISTED);
         notes.push(format!(
-            "not judged by the laws, because a command can change anything: {lines}; `kup rehearse` tries them with faults"
+            "safety rules cannot verify arbitrary commands: {lines}; test them against faults with `kup rehearse`"
         ));
     }
     notes

@@ -9,8 +9,8 @@ use super::params::Given;
 use crate::library::shipped;
 use crate::{Error, Exit, Result};
 
-const ON_NODES: &str = "remove it, and store it on each node: in /etc/apt/auth.conf.d for apt, as `username` and `password` in \
-                        /etc/dnf/dnf.conf for dnf, or in .curlrc of root and of your ssh user for plain files";
+const ON_NODES: &str = "remove them, and store them on each node: in /etc/apt/auth.conf.d for apt, as `username` and `password` in \
+                        /etc/dnf/dnf.conf for dnf, or in .curlrc for root and your SSH user for direct downloads";
 
 /// Fails if a value is a copy of masked output, or if a parameter that kup itself declares has a login. Those of the user's playbooks only get a warning, because
 /// released versions accept them, and kup does not know another place for their login.
@@ -18,8 +18,8 @@ pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Res
     for param in &program.params {
         let value = given.get(&param.name).and_then(|given| given.value(&param.ty).ok());
         if value.is_some_and(|value| any_text(&value, has_mask)) {
-            let message = format!("`{}` has `***`, which kup prints instead of a password", param.name);
-            return Err(Error::new(Exit::Blocked, message).hint("give the original value"));
+            let message = format!("`{}` contains `***`, which is how kup masks a password", param.name);
+            return Err(Error::new(Exit::Blocked, message).hint("pass the original value"));
         }
     }
 
@@ -32,9 +32,9 @@ pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Res
     let Some(Param { name, .. }) = program.params.iter().find(is_refused) else { return Ok(()) };
     let hint = match name.as_str() {
         "mirror" | "from" => ON_NODES,
-        _ => "name an address that needs no login; a command can read it from a file or a variable",
+        _ => "use a URL without credentials; a command can read them from a file or an environment variable",
     };
-    let message = format!("an address in `{name}` has a login, which kup would store as plain text");
+    let message = format!("a URL in `{name}` contains credentials, which kup would store in plain text");
     Err(Error::new(Exit::Blocked, message).hint(hint))
 }
 

@@ -113,8 +113,8 @@ fn of_emptydirs(planned: &Planned) -> Option<OpenOffer> {
     }
 
     let reason = format!(
-        "A drain deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
-        count(refused.len(), "application")
+        "Draining deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
+        count(refused.len(), "workload")
     );
     let offer = OpenOffer::of(&stdlib::drain_forecast::allow_emptydir(), reason)?;
     Some(OpenOffer { entries: losses::entries(&refused), ..offer })

@@ -103,11 +103,11 @@ pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<Stri
                 Some((_, rest)) if rest.starts_with("//") => ("NAME", pair.as_str()),
                 parts => parts.unwrap_or((pair, what)),
             };
-            let hint = format!("write `{option} {}={}`", name.trim(), value.trim());
+            let hint = format!("use `{option} {}={}`", name.trim(), value.trim());
             return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(hint));
         };
         if pairs.insert(name.trim().to_string(), value.to_string()).is_some() {
-            return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("keep one of the two"));
+            return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("remove one of them"));
         }
     }
     Ok(pairs)
@@ -141,9 +141,9 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
             Data::Record(read.collect::<Result<_, _>>()?)
         }
         toml::Value::Float(_) => {
-            return Err("is a fraction; write a version or a share in quotes: `\"v1.37\"`, `\"2.5%\"`");
+            return Err("is a float; put versions and percentages in quotes: `\"v1.37\"`, `\"2.5%\"`");
         }
-        toml::Value::Datetime(_) => return Err("is a date, and no parameter takes one"),
+        toml::Value::Datetime(_) => return Err("is a date, which no parameter accepts"),
     })
 }
 
@@ -151,7 +151,7 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
 pub(crate) fn explained(wrong: &params::ParamError) -> Error {
     let error = Error::usage(wrong.message.clone()).hint(wrong.hint.clone());
     match wrong.missing.as_deref() == Some("target") {
-        true => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
+        true => error.hint("`kup upgrade` lists the versions available for this cluster"),
         false => error,
     }
 }

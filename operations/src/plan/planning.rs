@@ -143,15 +143,13 @@ impl Planned {
             if wanted.len() >= 8 {
                 return Ok(());
             }
-            format!("`--plan {wanted}` is too short to mean one plan; give 8 digits or more")
+            format!("`--plan {wanted}` is too short to identify a plan; use at least 8 digits")
         } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            format!("the plan has changed: it is {} and not `{wanted}`", self.hash())
+            format!("the plan has changed: its hash is {}, not `{wanted}`", self.hash())
         } else {
-            format!(
-                "`--plan {wanted}` is not the hash of a plan, which has only digits and the letters a to f"
-            )
+            format!("`--plan {wanted}` is not a plan hash (expected hexadecimal digits)")
         };
-        Err(Error::new(Exit::Blocked, message).hint("look at it again with `kup plan`"))
+        Err(Error::new(Exit::Blocked, message).hint("review it again with `kup plan`"))
     }
 }
 

@@ -108,7 +108,7 @@ impl Reason {
             line += &format!(" ({})", self.entry_lines(FEW_ENTRIES).join("; "));
         }
         if !self.fix.is_empty() {
-            line += &format!(". To do: {}", self.fix);
+            line += &format!(". Fix: {}", self.fix);
         }
         line
     }

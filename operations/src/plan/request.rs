@@ -46,8 +46,8 @@ impl RunRequest {
     pub fn read(cx: &Context, args: &RunOptions) -> Result<RunRequest> {
         let args = args.clone().corrected();
         let Some(file) = &args.file else {
-            return Err(Error::usage("no playbook was given")
-                .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.37.4`"));
+            return Err(Error::usage("no playbook specified")
+                .hint("for example: `kup run std/kubeadm-minor --sim --set target=v1.37.4`"));
         };
 
         let environment = Environment::new(cx, &args)?;
@@ -62,15 +62,13 @@ impl RunRequest {
             let name = file.display();
             if checked.tried.is_some() {
                 let hint = format!(
-                    "add it to a playbook with `--with {name}`, or begin it with `playbook std/NAME`"
+                    "add it to a playbook with `--with {name}`, or start the file with `playbook std/NAME`"
                 );
-                return Err(
-                    Error::usage(format!("`{name}` has no `playbook`: it is an extension")).hint(hint)
-                );
+                return Err(Error::usage(format!("`{name}` is an extension, not a playbook")).hint(hint));
             }
             if checked.diagnostics.is_empty() {
-                return Err(Error::usage(format!("`{name}` has no `playbook`: it is a module"))
-                    .hint("name the playbook that uses it"));
+                return Err(Error::usage(format!("`{name}` is a module, not a playbook"))
+                    .hint("run the playbook that uses it"));
             }
             return Err(Error::reported(Exit::Usage));
         };

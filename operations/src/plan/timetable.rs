@@ -152,7 +152,7 @@ impl Timetable {
         let range = match self.range {
             Some((0..60_000, longest @ 60_000..)) => format!(" (at most {})", rounded(longest)),
             Some((shortest, longest @ 60_000..)) => {
-                format!(" (between {} and {})", rounded(rounded_down(shortest)), rounded(longest))
+                format!(" ({} to {})", rounded(rounded_down(shortest)), rounded(longest))
             }
             Some(_) | None => String::new(),
         };
@@ -182,21 +182,21 @@ impl Timetable {
         let waits = if *waits < 60_000 {
             String::new()
         } else {
-            format!("also waits {} for its window, and ", about(*waits))
+            format!("waits {} for its window and ", about(*waits))
         };
         let worst = ends_at_worst.as_ref().map(|worst| format!(", at worst {worst}")).unwrap_or_default();
-        Some(format!("a run that starts now {waits}ends {ends}{worst}"))
+        Some(format!("a run started now {waits}finishes {ends}{worst}"))
     }
 
     /// Names the earlier run that has measured the steps.
     pub fn measured_by(&self) -> Option<String> {
-        self.earlier_run.as_ref().map(|run| format!("the times of the steps come from run {run}"))
+        self.earlier_run.as_ref().map(|run| format!("step durations are based on run {run}"))
     }
 
     /// Says where the times come from.
     pub fn explanation(&self) -> String {
         format!(
-            "The times of the steps come from {}. The upper limit assumes slower steps, and that each pod uses its whole grace period.",
+            "Step durations are based on {}. The upper limit assumes slower steps, and that every pod uses its full grace period.",
             self.earlier_run.as_ref().map_or("a small test cluster".to_string(), |run| format!("run {run}"))
         )
     }

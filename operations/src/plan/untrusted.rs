@@ -16,7 +16,7 @@ pub fn refuse_own_commands(cx: &Context, args: &RunOptions, request: &RunRequest
     let place = place(&request.sources, span);
     let plan = args.command("plan", &cx.global);
     Err(Error::new(Exit::Blocked, format!("{}:{}: {why}", place.file, place.line))
-        .hint(format!("a person who trusts the playbook can make its plan: {plan}")))
+        .hint(format!("a user who trusts the playbook can plan it with: {plan}")))
 }
 
 /// Finds a command that runs for the plan, and explains it. `unless` runs as root on the nodes, and the command of a
@@ -26,7 +26,7 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
     let names = set.iter().filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim());
     for name in names {
         if let Some(param) = program.params.iter().find(|param| param.name == name && param.ty.is_secret()) {
-            let why = format!("a person must set the secret `{name}`, which can be a command");
+            let why = format!("the secret `{name}` can run a command, so a user must set it");
             return Some((why, param.span));
         }
     }
@@ -55,7 +55,7 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
                     .zip(&step.args)
                     .any(|(param, arg)| param.name == "unless" && can_be_command(arg))
                 {
-                    return Some(("the plan would run the command in `unless`".to_string(), step.span));
+                    return Some(("planning would run the command in `unless`".to_string(), step.span));
                 }
                 values.extend(&step.args);
             }
@@ -68,7 +68,7 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
     let secret = values
         .into_iter()
         .find(|value| value.any(&mut |part| matches!(part.kind, ExprKind::Call(Func::Command, _))))?;
-    Some(("the plan can run the command of this secret".to_string(), secret.span))
+    Some(("planning may run this secret's command".to_string(), secret.span))
 }
 
 /// Returns whether the value of `unless` can be a command. `unless="false"` only says that the step can run again.

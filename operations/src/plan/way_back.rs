@@ -91,7 +91,7 @@ impl Afterwards<'_> {
         let mut before_end = plan.ids().take_while(|id| ends.first().is_none_or(|(end, _)| id <= end));
         let waits_for_window =
             has_windows && before_end.any(|id| plan.window_at(plan::Gate::Step(id)).is_some());
-        let start = if waits_for_window { "after the window opens" } else { "after the start" };
+        let start = if waits_for_window { "after the window opens" } else { "into the run" };
         let at = no_return.map_or(String::new(), |at| format!(" ({} {start})", about(at)));
 
         // `kup rollback` works until the point of no return.
@@ -109,7 +109,7 @@ impl Afterwards<'_> {
             when,
             command: Some(self.global.complete("kup rollback")),
             is_new_run: false,
-            takes: "about as long as the changes that it undoes".to_string(),
+            takes: "about as long as the changes it undoes".to_string(),
             loses,
         }];
 
@@ -240,25 +240,25 @@ impl LaterRuns<'_> {
         if let Some((old, _)) = hops.last().filter(|_| self.upgrades_workers()) {
             let (command, remark) = self.way_back(WORKERS_BACK, old);
             phases.push(Phase {
-                when: format!("{LATER}for the workers only{remark}"),
+                when: format!("{LATER}workers only{remark}"),
                 command: Some(command),
                 is_new_run: true,
-                takes: "about as long as the upgrade of these workers".to_string(),
-                loses: "the control plane keeps the new version, and the pods move again".to_string(),
+                takes: "about as long as upgrading these workers".to_string(),
+                loses: "the control plane stays on the new version, and pods are evicted again".to_string(),
             });
         }
 
         // The whole cluster goes back one hop at a time.
         for (old, new) in &hops {
-            let from = if hops.len() > 1 { format!(" while it has {new}") } else { String::new() };
+            let from = if hops.len() > 1 { format!(" from {new}") } else { String::new() };
             let (command, remark) = self.way_back(CLUSTER_BACK, old);
             phases.push(Phase {
-                when: format!("{LATER}for the whole cluster{from}{remark}"),
+                when: format!("{LATER}whole cluster{from}{remark}"),
                 command: Some(command),
                 is_new_run: true,
-                takes: format!("up to the time of the upgrade, which is {whole}"),
+                takes: format!("up to as long as the upgrade ({whole})"),
                 loses: format!(
-                    "etcd, CoreDNS and the CNI keep their new versions, and {old} cannot read objects of APIs that only {new} has"
+                    "etcd, CoreDNS and the CNI stay on their new versions, and {old} cannot read objects from APIs introduced in {new}"
                 ),
             });
         }
@@ -319,7 +319,7 @@ impl LaterRuns<'_> {
         let lacks: Vec<&str> = files_of_run.difference(&attached).map(String::as_str).collect();
         let remark = match lacks.as_slice() {
             [] => String::new(),
-            files => format!(" (without the attachments of {}, which do not fit it)", files.join(", ")),
+            files => format!(" (without {}, whose attachments do not apply to it)", files.join(", ")),
         };
         (self.command(playbook, &set, with), remark)
     }

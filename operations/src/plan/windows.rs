@@ -66,10 +66,10 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
 
         // Write the sentence. It ends with the stages that ignore the window.
         let exceptions =
-            stage_list(plan, "starts now", &early) + &stage_list(plan, "does not wait either", &late);
-        let waiting_steps = if exceptions.is_empty() { "steps with changes" } else { "the steps in it" };
+            stage_list(plan, "starts now", &early) + &stage_list(plan, "also ignores the window", &late);
+        let waiting_steps = if exceptions.is_empty() { "all changes" } else { "the steps inside it" };
         let (next_change, effect) = if standing.open {
-            ("closes", "steps that have not started by then wait until it opens again".to_string())
+            ("closes", "steps that have not started by then wait until it reopens".to_string())
         } else {
             ("opens", format!("{waiting_steps} wait until then"))
         };
@@ -83,7 +83,7 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
         if saves_early && !standing.open {
             let age = about((standing.until - now).unsigned_abs() * 1000);
             notes.push(format!(
-                "the etcd snapshot does not wait for the window, and is {age} old when it opens; give its stage the same `window`"
+                "the etcd snapshot does not wait for the window, and will be {age} old when it opens; give its stage the same `window`"
             ));
         }
     }
@@ -114,17 +114,17 @@ pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
     // Propose the smallest change with which the run fits.
     let reopens = Duration::from_secs(window.at(closes).until.unsigned_abs());
     let help = if window.at(seconds(now)).open && planned.closes_early(plan, reopens).is_none() {
-        "it fits if you start the run after that time".to_string()
+        "the run fits if you start it after that time".to_string()
     } else if let Some(batch) = planned.batch_that_fits(program, now) {
-        format!("it fits with `--set batch={batch}`")
+        format!("the run fits with `--set batch={batch}`")
     } else {
-        "it needs a longer window".to_string()
+        "the run needs a longer window".to_string()
     };
 
     Some(Overrun {
         is_parameter: plan.params.values().any(|value| matches!(value, Value::Text(given) if *given == text)),
         text: format!(
-            "it closes {} before the changes are done, and nodes that have not started wait until {}; {help}",
+            "closes {}, before the changes finish, so the remaining nodes wait until {}; {help}",
             window.local_time(closes),
             window.local_time(seconds(reopens))
         ),

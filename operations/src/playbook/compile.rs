@@ -44,9 +44,11 @@ impl<U> Files<'_, U> {
         match files.as_slice() {
             [] => Err(LoadError::NotFound),
             [file] => Ok(file.clone()),
-            [first, second, ..] => {
-                Err(LoadError::Io(format!("it is both `{}` and `{}`", first.display(), second.display())))
-            }
+            [first, second, ..] => Err(LoadError::Io(format!(
+                "it matches both `{}` and `{}`",
+                first.display(),
+                second.display()
+            ))),
         }
     }
 }
@@ -140,11 +142,11 @@ pub fn extensions(with: &[PathBuf]) -> Result<Vec<String>> {
         } else if name.starts_with("std/") && shipped::extension(&name).is_none() {
             let known: Vec<String> =
                 shipped::extensions().map(|known| format!("std/{}", known.name)).collect();
-            return Err(Error::usage(format!("kup ships no extension `{name}`"))
-                .hint(format!("it ships {}", known.join(", "))));
+            return Err(Error::usage(format!("unknown built-in extension `{name}`"))
+                .hint(format!("available: {}", known.join(", "))));
         } else if name.starts_with(['.', '/']) || !name.contains('/') {
-            return Err(Error::usage(format!("`--with {name}` names no extension"))
-                .hint("a file ends in `.kup`; others look like `std/ceph` or `lib/PACKAGE/NAME`"));
+            return Err(Error::usage(format!("`--with {name}` is not an extension"))
+                .hint("use a `.kup` file, or a name such as `std/ceph` or `lib/PACKAGE/NAME`"));
         }
         Ok(extension_name(extension))
     };

@@ -16,7 +16,9 @@ pub fn no_test(paths: &[PathBuf]) -> Error {
     });
     let any = "  on sim(3+2@v1.36.8)\n  # set NAME=VALUE, for each parameter without a default";
     let (file, setup) = copy.unwrap_or(("your playbook".to_string(), any.to_string()));
-    Error::usage("there is no test").hint("`kup doc test-in-ci` explains tests; `kup check` needs none").hint(
-        format!("add this to the end of {file}:\n\ntest \"the run succeeds\" {{\n{setup}\n  expect done\n}}"),
-    )
+    Error::usage("no tests found")
+        .hint("see `kup doc write-a-playbook`; `kup check` works without tests")
+        .hint(format!(
+            "add this to the end of {file}:\n\ntest \"the run succeeds\" {{\n{setup}\n  expect done\n}}"
+        ))
 }

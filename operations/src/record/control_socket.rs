@@ -30,7 +30,7 @@ const SOCKET: &str = "control.sock";
 /// The error for a request to a run that has just ended or paused.
 const OVER: &str = "the run is over";
 /// The error for a request to pause a paused run.
-pub const PAUSED: &str = "the run is paused already";
+pub const PAUSED: &str = "the run is already paused";
 /// The maximum length of a request in bytes.
 const MAX_REQUEST: usize = 64 * 1024;
 /// How long to wait for a run to carry out a request. A run handles requests between two events.
@@ -96,7 +96,7 @@ impl Request {
     pub(crate) fn inputs(self, plan: &Plan, is_paused: bool) -> Result<Vec<Input>, String> {
         let step = |key: &str| {
             let step = plan.ids().find(|id| plan.step(*id).key == key);
-            step.ok_or_else(|| format!("there is no step `{key}`"))
+            step.ok_or_else(|| format!("unknown step `{key}`"))
         };
         let input = match self {
             // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes or change
@@ -126,7 +126,7 @@ impl Request {
             Request::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
             Request::Approve { gate, by, when, why } => {
                 let asked = plan.approvals.keys().find(|g| plan.gate_key(**g) == gate);
-                let gate: Gate = *asked.ok_or(format!("nothing is asked at `{gate}`"))?;
+                let gate: Gate = *asked.ok_or(format!("`{gate}` does not require approval"))?;
                 Input::Approval { gate, yes: true, by, when, why }
             }
         };
@@ -256,7 +256,7 @@ pub fn send(saved: &RunRecord, requests: &[Request]) -> Result<()> {
 /// Returns the error for a request that a run has received, but that its journal does not confirm.
 pub(crate) fn without_effect(run: &str) -> Error {
     Error::usage(format!("run {run} received the request, but it has no effect now"))
-        .hint(format!("look at it with `kup status {run}`; if it has just paused, repeat the command"))
+        .hint(format!("check it with `kup status {run}`; if it has just paused, repeat the command"))
 }
 
 /// Sends a request to a socket, and reads the reply.
@@ -275,7 +275,7 @@ fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
     let unheard = |why: String| {
         let message = format!("run {name} is still running, but its control socket does not respond: {why}");
         Error::new(Exit::Locked, message)
-            .hint("press Ctrl-C where it runs to pause it, then repeat the command")
+            .hint("press Ctrl-C in its terminal to pause it, then repeat the command")
     };
 
     let start = Instant::now();

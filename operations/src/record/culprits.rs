@@ -261,7 +261,7 @@ pub(crate) fn worker_downgrade(saved: &RunRecord) -> Option<Proposal> {
     for (_, failed) in saved.unsolved_failures() {
         for remedy in failed.failure.hint.remedies() {
             if let Some(node) = downgraded_worker(remedy) {
-                return Some(Proposal::new(remedy.clone(), format!("take {node} back first")));
+                return Some(Proposal::new(remedy.clone(), format!("downgrade {node} first")));
             }
         }
     }
@@ -292,7 +292,7 @@ pub(crate) fn replacement(saved: &RunRecord) -> Option<Proposal> {
         saved.plan().params.get("patches").filter(|folder| **folder != Value::None).map(Value::to_string);
     let mut set = vec![("old", node), ("gone", "true")];
     set.extend(patches.as_deref().map(|folder| ("patches", folder)));
-    Some(Proposal::new(Remedy::run(REPLACE, &set), format!("replace {node}, if it is lost")))
+    Some(Proposal::new(Remedy::run(REPLACE, &set), format!("replace {node} if it is gone for good")))
 }
 
 /// Returns whether the advice of a step's failure has the commands that end it. Its culprit then needs no repair.
@@ -328,15 +328,15 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
         let is_own = saved.plan().step(*step).node.as_ref() == Some(name);
         let what = match culprit.kind {
             Kind::Node if is_own || summary.lost_servers.contains(name) => continue,
-            Kind::Node if culprit.is_down => format!("node {name}, which does not answer"),
+            Kind::Node if culprit.is_down => format!("node {name} (unreachable)"),
             Kind::Node => format!("node {name}"),
             Kind::Workload if has_commands(saved, *step) => continue,
             Kind::Workload => name.clone(),
             Kind::Cluster => continue,
         };
         let line = (
-            "to repair",
-            if culprit.waiting_helps { what } else { format!("{what}; waiting does not help") },
+            "needs repair",
+            if culprit.waiting_helps { what } else { format!("{what}; waiting will not help") },
         );
         if !lines.contains(&line) && lines.len() < MOST_LINES {
             lines.push(line);
@@ -345,8 +345,8 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
 
     for (node, why) in summary.broken.iter().filter(|(node, _)| summary.cordoned.contains(*node)) {
         lines.push((
-            "gets no pods",
-            format!("{node}, because {why}; after its repair: kubectl uncordon {node}"),
+            "kept cordoned",
+            format!("{node}, because {why}; once repaired: kubectl uncordon {node}"),
         ));
     }
     lines
@@ -357,20 +357,20 @@ fn warning(saved: &RunRecord) -> Option<String> {
     let lost = &saved.summary().lost_servers;
     let first = lost.first()?;
     let names = lost.join(", ");
-    let verb = if lost.len() == 1 { "does" } else { "do" };
+    let verb = if lost.len() == 1 { "is" } else { "are" };
 
     let nodes = &saved.stored.inventory.nodes;
     let has_others = nodes.values().any(|node| is_server(node) && !lost.contains(&node.name));
     let danger = if has_others { ", so do not restart another control plane node" } else { "" };
     let way_out = match replaceable_server(saved) {
         Some(node) => {
-            format!("if the machine of {node} is lost, replace it with std/node-replace, and start a new run")
+            format!("if {node} is gone for good, replace it with std/node-replace and start a new run")
         }
         None if has_others && has_quorum(saved) => {
-            "if a machine is lost, replace it, and start a new run".to_string()
+            "if a machine is gone for good, replace it and start a new run".to_string()
         }
-        None => "if that is impossible, restore etcd: `kup doc maintain`".to_string(),
+        None => "if that is impossible, restore etcd (see `kup doc maintain`)".to_string(),
     };
     let them = if lost.len() == 1 { first } else { "them" };
-    Some(format!("{names} {verb} not answer{danger}. Bring {them} back, and resume the run; {way_out}"))
+    Some(format!("{names} {verb} unreachable{danger}. Bring {them} back up and resume the run; {way_out}"))
 }

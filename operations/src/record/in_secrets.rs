@@ -95,7 +95,7 @@ impl SecretStore {
 }
 
 fn bug(error: std::io::Error) -> Error {
-    Error::new(Exit::Bug, format!("a request has ended without an answer: {error}"))
+    Error::new(Exit::Bug, format!("a request finished without a response: {error}"))
 }
 
 /// The ownership of a run. When it is dropped, another process can take over the run at once.
@@ -235,7 +235,7 @@ impl Elsewhere {
             }
         }
         if saved.is_stopped() && scheduler.poll_event().is_none() {
-            return Err(refused("it is too late for this: the run would not change".to_string()));
+            return Err(refused("it is too late for this request, which would have no effect".to_string()));
         }
 
         let answer = serde_json::to_string(requests).map_err(|e| Error::new(Exit::Bug, e.to_string()))?;
@@ -302,7 +302,7 @@ pub(crate) fn open_id(cx: &Context, namespace: &str, run: &str) -> Result<RunRec
         Ok(secrets.read().await?.map(|copy| (secrets, copy)))
     })?;
     let Some((secrets, copy)) = found else {
-        return Err(Error::usage(format!("no run with the key `{run}` in the namespace `{namespace}`"))
+        return Err(Error::usage(format!("no run with key `{run}` in namespace `{namespace}`"))
             .hint(format!("`kubectl get secrets -n {namespace} -L kup.dev/key` lists the keys")));
     };
     opened(cx, &store, secrets, &copy)

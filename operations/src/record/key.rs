@@ -58,20 +58,20 @@ impl KeyedRequest {
             // The same file can have another path on another machine.
             (true, _) if !self.text.is_empty() => {}
             (true, true) => {}
-            (false, true) => return Some(format!("its playbook `{now}` has changed since it began")),
+            (false, true) => return Some(format!("its playbook `{now}` has changed since it started")),
             (_, false) => return Some(format!("its playbook is `{then}`, not `{now}`")),
         }
         let changed = |before: &BTreeMap<String, String>, now: &BTreeMap<String, String>| {
             let names: BTreeSet<&String> = before.keys().chain(now.keys()).collect();
             let name = names.into_iter().find(|name| before.get(*name) != now.get(*name))?;
             let shown = |value: Option<&String>| {
-                value.map_or("not given".to_string(), |value| {
+                value.map_or("unset".to_string(), |value| {
                     format!("`{}`", one_line(value).chars().take(80).collect::<String>())
                 })
             };
             let then = shown(before.get(name));
             let now = shown(now.get(name));
-            Some(format!("`{}` was {then} when it began, and is {now} now", one_line(name)))
+            Some(format!("`{}` has changed from {then} to {now} since it started", one_line(name)))
         };
         changed(&before.params, &self.params).or_else(|| changed(&before.options, &self.options))
     }
@@ -79,7 +79,7 @@ impl KeyedRequest {
 
 /// Returns the error for a key that another process has locked.
 pub(crate) fn busy(key: &str) -> Error {
-    Error::new(Exit::Locked, format!("another kup works on the key `{key}`"))
+    Error::new(Exit::Locked, format!("the key `{key}` is in use by another kup process"))
 }
 
 /// Returns the path of the file of a key.
@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(before("up.kup", "a1", "v1.34.2", "w1"), None);
         assert_eq!(before("/elsewhere/up.kup", "a1", "v1.34.2", "w1"), None);
         let differs = |text: &str| Some(text.to_string());
-        let changed = "its playbook `up.kup` has changed since it began";
+        let changed = "its playbook `up.kup` has changed since it started";
         assert_eq!(before("up.kup", "b2", "v1.34.2", "w1"), differs(changed));
         assert_eq!(before("std/x", "", "v1.34.2", "w1"), differs("its playbook is `std/x`, not `up.kup`"));
         let target = "`target` was `v1.34.1` when it began, and is `v1.34.2` now";

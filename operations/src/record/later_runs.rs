@@ -121,16 +121,16 @@ impl ChangingRun {
     /// Says which run has changed what.
     pub fn text(&self) -> String {
         let what = match (self.control_plane, self.workers.as_slice()) {
-            (true, _) => "the version of the control plane".to_string(),
+            (true, _) => "the control plane version".to_string(),
             (false, []) if !self.deleted_servers.is_empty() => {
-                format!("the machine of {}", first_of(&self.deleted_servers))
+                format!("the machine for {}", first_of(&self.deleted_servers))
             }
             (false, []) => "the cluster".to_string(),
             (false, _) if self.has_more_workers => format!("the version of more than {MAX_WORKERS} workers"),
             (false, workers) => format!("the version of {}", first_of(workers)),
         };
         let ChangingRun { run, title, by, time, .. } = self;
-        one_line(&format!("run {run} ({title}) by {by} has changed {what} at {}", utc_time(*time, 0)))
+        one_line(&format!("run {run} ({title}) by {by} changed {what} at {}", utc_time(*time, 0)))
     }
 }
 
@@ -236,20 +236,20 @@ impl<'r> LaterRuns<'r> {
             && self.overtaken_by(direction).is_none();
         if let Some(later) = self.finished_by().filter(|_| !can_undo_node) {
             let message = format!(
-                "run {} is closed, because a later run has finished its work: {}",
+                "run {} is closed, because a later run completed its work: {}",
                 self.saved.id(),
                 later.text()
             );
-            let hint = "to go back, `kup doc roll-back` has the playbooks that choose a version";
+            let hint = "to downgrade to a specific version, see `kup doc roll-back`";
             return Err(Error::new(Exit::Blocked, message).hint("nothing was changed").hint(hint));
         }
         let Some(later) = self.overtaken_by(direction) else { return Ok(()) };
-        let message = format!("run {} is overtaken: {}", self.saved.id(), later.text());
+        let message = format!("run {} is superseded: {}", self.saved.id(), later.text());
         let mut error = Error::new(Exit::Blocked, message).hint("nothing was changed");
 
         if let Direction::Back(_) = direction {
             return Err(error.hint(
-                "its undo would change what the later run has left; `kup doc roll-back` has the playbooks that choose a version",
+                "a rollback would overwrite the later run's changes; to downgrade to a specific version, see `kup doc roll-back`",
             ));
         }
         let complete = |command: Proposal| command.line(self.saved);
@@ -257,7 +257,7 @@ impl<'r> LaterRuns<'r> {
             error = error.hint(format!("continue with the other nodes: `{}`", complete(command)));
         }
         let abort = complete(self.abort(later));
-        Err(error.hint(format!("end it: `{abort}`; a new run looks at the cluster as it is now")))
+        Err(error.hint(format!("abort it with `{abort}`; a new run starts from the cluster's current state")))
     }
 
     /// Removes the proposals that kup would refuse, and adds those that work.
@@ -328,18 +328,18 @@ impl<'r> LaterRuns<'r> {
 
     fn abort(&self, later: &ChangingRun) -> Proposal {
         Proposal::new(
-            Remedy::Abort { why: format!("overtaken by run {}", one_line(&later.run)) },
-            "end this run",
+            Remedy::Abort { why: format!("superseded by run {}", one_line(&later.run)) },
+            "abort this run",
         )
     }
 
     /// Returns a line for each later run.
     pub fn lines(&self) -> Vec<String> {
         if let Some(later) = self.finished_by() {
-            return vec![format!("closed: a later run has finished its work: {}", later.text())];
+            return vec![format!("closed: a later run completed its work: {}", later.text())];
         }
         let by = self.overtaken_by(self.own_direction());
-        let word = |later| if Some(later) == by { "overtaken" } else { "since its start" };
+        let word = |later| if Some(later) == by { "superseded" } else { "since it started" };
         self.all.iter().map(|later| format!("{}: {}", word(later), later.text())).collect()
     }
 }

@@ -14,8 +14,8 @@ use crate::record::stored_playbook::Playbook;
 
 /// The settings whose effect the steps of a plan do not show, each with the reason why it stays.
 const FIXED: [(&str, &str); 2] = [
-    ("gates", "it changes the file of the gates"),
-    ("smooth", "it changes the flags of all API servers, which the first control plane node sets"),
+    ("gates", "it changes the gates file"),
+    ("smooth", "it changes flags that the first control plane node sets for all API servers"),
 ];
 
 /// Why a run cannot take new values.

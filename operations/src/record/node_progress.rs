@@ -60,9 +60,9 @@ impl NodeState {
         match self {
             NodeState::Done => "done",
             NodeState::InProgress => "in progress",
-            NodeState::ToDo => "to do",
+            NodeState::ToDo => "pending",
             NodeState::Failed => "failed",
-            NodeState::LeftOut => "left out",
+            NodeState::LeftOut => "excluded",
             NodeState::Lost => "lost",
             NodeState::RolledBack => "rolled back",
         }
@@ -94,9 +94,9 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
         };
         let was_not_ready = node.kubelet.is_some() && !node.ready && state != NodeState::Done;
         let problem = match problems.failed.get(name).or(problems.waiting.get(name)) {
-            _ if state == NodeState::Lost => "it has left the cluster",
+            _ if state == NodeState::Lost => "no longer in the cluster",
             Some(problem) => problem,
-            None if was_not_ready => "it was not Ready at the start",
+            None if was_not_ready => "NotReady when the run started",
             None => "",
         };
         let (version, installed) = versions(saved, node, steps);
@@ -251,10 +251,10 @@ impl Problems {
             match (culprit.kind, own) {
                 (Kind::Node, _) if is_open && own != Some(&culprit.name) => {
                     let on = own.map(|node| format!(" on {node}")).unwrap_or_default();
-                    found.failed.entry(culprit.name).or_insert(format!("it holds up {step}{on}"));
+                    found.failed.entry(culprit.name).or_insert(format!("blocking {step}{on}"));
                 }
                 (Kind::Workload, Some(node)) if culprit.blocks.is_empty() && !is_undo => {
-                    found.waiting.insert(node.to_string(), format!("{step} waits for {}", culprit.name));
+                    found.waiting.insert(node.to_string(), format!("{step} is waiting for {}", culprit.name));
                 }
                 (_, Some(node)) => drop(found.failed.insert(node.to_string(), format!("{step} failed"))),
                 (_, None) => {}
@@ -262,7 +262,7 @@ impl Problems {
         }
 
         for node in &saved.summary().lost_servers {
-            found.failed.insert(node.clone(), "it does not answer".to_string());
+            found.failed.insert(node.clone(), "unreachable".to_string());
         }
         found
     }

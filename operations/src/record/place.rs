@@ -77,7 +77,7 @@ impl RunRecord {
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
     fn open_last(cx: &Context, store: &Store) -> Result<RunRecord> {
         if cx.global.journal.is_some() {
-            return Err(Error::usage("with `--journal`, kup needs the name of the run").hint("give its key"));
+            return Err(Error::usage("`--journal` requires a run name").hint("pass the run's key"));
         }
         match (store.open(None), store.last_without_header()?) {
             (Err(JournalError::NoRuns), Some(damaged)) => RunRecord::load(cx, damaged),
@@ -132,8 +132,10 @@ impl RunRecord {
         let hint = |saved: &RunRecord| {
             format!("for {}: `{}`", saved.cluster(), saved.options.complete(&command(saved.id())))
         };
-        let message =
-            format!("the last run is simulated, and the real run {} has not ended; give an ID", real.id());
+        let message = format!(
+            "the latest run is simulated, but the real run {} is unfinished; specify a run ID",
+            real.id()
+        );
         Err(Error::usage(message).hint(hint(&real)).hint(hint(&last)))
     }
 
@@ -163,8 +165,8 @@ impl RunRecord {
             let earlier = RunRecord::open(cx, Some(run))?;
             if open_runs::is_open(cx, &earlier) {
                 let command = earlier.options.complete(&command(run));
-                return Err(Error::usage(format!("the last run has already ended: {name}"))
-                    .hint(format!("for an earlier one, give its ID: `{command}`")));
+                return Err(Error::usage(format!("the latest run has already finished: {name}"))
+                    .hint(format!("for an earlier run, pass its ID: `{command}`")));
             }
         }
 
@@ -172,8 +174,8 @@ impl RunRecord {
         if last.is_aborted() {
             return Ok(last);
         }
-        Err(Error::usage("no run can be continued")
-            .hint(format!("the last one has ended: look at it with `kup status {name}`")))
+        Err(Error::usage("there is no run to continue")
+            .hint(format!("the latest run has finished; see `kup status {name}`")))
     }
 
     /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
@@ -196,8 +198,8 @@ impl RunRecord {
         if has_nothing {
             let last = saved.id();
             let runs = cx.global.complete("kup runs");
-            return Err(Error::usage(format!("the last run has nothing to undo: {last}"))
-                .hint(format!("to undo an earlier one, give its ID: `{runs}` lists them")));
+            return Err(Error::usage(format!("the latest run has nothing to roll back: {last}"))
+                .hint(format!("to roll back an earlier run, pass its ID; list runs with `{runs}`")));
         }
         Ok(saved)
     }
@@ -211,7 +213,7 @@ impl RunRecord {
     pub fn must_be_here(&self, verb: &str) -> Result<()> {
         match &self.place {
             Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
-                .hint("look at the run with `kup status`; `kup run --key` continues it on this machine")),
+                .hint("check the run with `kup status`; `kup run --key` continues it on this machine")),
             Place::Here | Place::Copy { .. } | Place::Owned(_) => Ok(()),
         }
     }

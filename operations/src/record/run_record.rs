@@ -77,7 +77,7 @@ impl RunRecord {
             Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
             Place::Copy { namespace, .. } => {
                 return Err(JournalError::Content(format!(
-                    "run {run} is in Secrets, and this machine has only a copy; add `--journal {namespace}`"
+                    "run {run} is stored in Secrets, and this machine has only a copy; add `--journal {namespace}`"
                 )));
             }
             Place::Here | Place::Owned(_) => {}
@@ -338,10 +338,10 @@ impl RunRecord {
             return Ok(());
         };
         let message = format!(
-            "the plan has changed: run {run} was started with `--plan`, and `{path}` is different now"
+            "the plan has changed: run {run} was started with `--plan`, and `{path}` has been modified"
         );
         Err(Error::new(Exit::Blocked, message)
-            .hint("restore the file, or look at `kup plan` and start a new run"))
+            .hint("restore the file, or review `kup plan` and start a new run"))
     }
 
     /// Returns whether the run is paused.
@@ -375,10 +375,10 @@ impl RunRecord {
             return Ok(());
         }
         let name = self.id();
-        let error = Error::usage(format!("run {name} was ended for good"))
-            .hint("start a new run: it checks each step again");
+        let error = Error::usage(format!("run {name} was aborted"))
+            .hint("start a new run, which checks every step again");
         Err(match self.scheduler().point_of_no_return() {
-            None => error.hint(format!("or undo its changes: `kup rollback {name}`")),
+            None => error.hint(format!("or roll it back: `kup rollback {name}`")),
             Some(_) => error,
         })
     }
@@ -386,7 +386,7 @@ impl RunRecord {
     /// Describes a rollback that was requested and has not started. Every command that continues the run starts it.
     pub fn awaited_rollback(&self) -> Option<String> {
         let Stop { by, why, .. } = self.state().stops.rollback.as_ref()?;
-        Some(one_line(&format!("is to be rolled back, asked by {}", said_by(by, why))))
+        Some(one_line(&format!("has a pending rollback, requested by {}", said_by(by, why))))
     }
 
     /// Fails if the run is to be rolled back, for commands that would let it go forward.

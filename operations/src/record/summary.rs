@@ -198,7 +198,7 @@ impl Decision {
         };
         match event {
             Event::RunResumed { by, why } => decision("resumed", "", by, why),
-            Event::RunAborted { by, why } => decision("ended for good", "", by, why),
+            Event::RunAborted { by, why } => decision("aborted", "", by, why),
             Event::RollbackStarted { by, why } => decision("rolled back", "", by, why),
             Event::NodeRollbackStarted { node, by, why, .. } => decision("rolled back", node, by, why),
             Event::StepRollbackStarted { step, by, why } => {
@@ -207,19 +207,19 @@ impl Decision {
             Event::Stopping { by, why, .. } => decision("stopped", "", by, why),
             Event::RunPaused { reason } => decision("paused", "", "", reason),
             Event::StepWaived { step, by, why, .. } => {
-                decision("to be skipped", &plan.step(*step).key, by, why)
+                decision("skip requested", &plan.step(*step).key, by, why)
             }
             Event::RetryAsked { step, by, why } => {
-                decision("to be tried again", &plan.step(*step).key, by, why)
+                decision("retry requested", &plan.step(*step).key, by, why)
             }
-            Event::NodeLeftOut { node, by, why } => decision("left out", node, by, why),
+            Event::NodeLeftOut { node, by, why } => decision("excluded", node, by, why),
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
                 decision("accepted", finding, by, why)
             }
             Event::SettingsChanged(new) => decision("set", &new.text(), &new.by, &new.why),
             Event::LockTaken { by, from, why } => decision("lock taken", &format!("from {from}"), by, why),
             Event::UnplannedWork { step, now, then, .. } => {
-                decision("unplanned work", &plan.step(*step).key, "", &change(now, then))
+                decision("unplanned change", &plan.step(*step).key, "", &change(now, then))
             }
             Event::NodesJoined { nodes } => decision("joined", &nodes.join(", "), "", ""),
             Event::ApprovalAsked { gate, question } => decision("asked", plan.gate_key(*gate), "", question),

@@ -62,7 +62,7 @@ impl TimeSpent {
             (self.window, "waiting for the window"),
             (self.approval, "waiting for approval"),
             (self.soak, "of soak time"),
-            (self.pause, "in pauses"),
+            (self.pause, "paused"),
         ];
         all.into_iter().filter(|(time, _)| *time >= SHORTEST)
     }

@@ -29,7 +29,7 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
                     let cluster = connected.map_err(unusable)?;
                     cluster.reach().await.map_err(unusable)?;
                     let context = cluster.for_tools().map_err(unusable)?.map(|access| access.context);
-                    let name = context.as_deref().unwrap_or("the cluster of this pod");
+                    let name = context.as_deref().unwrap_or("this pod's cluster");
                     let name = format!("{name} ({})", cluster.server);
                     (name, real::ports(Some(cluster), SshOptions::default()))
                 }
@@ -37,8 +37,8 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
         };
 
         let Some(kube) = read_only(ports).kube else {
-            return Err(Error::usage("these hosts have no cluster")
-                .hint("a simulation of hosts needs only their names: `--sim hosts:db1,db2`"));
+            return Err(Error::usage("these hosts are not part of a cluster")
+                .hint("to simulate hosts, list their names: `--sim hosts:db1,db2`"));
         };
         Ok(Ok((name, copy(&kube).await.map_err(Error::of_failure)?)))
     })
@@ -46,7 +46,7 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
 
 /// Returns the error for a missing kubeconfig.
 pub fn no_kubeconfig(why: &str) -> Error {
-    Error::environment(format!("no kubeconfig: {why}")).hint("give one with `--kubeconfig FILE`")
+    Error::environment(format!("no kubeconfig: {why}")).hint("pass `--kubeconfig FILE`")
 }
 
 /// Returns the text of the shape file. Fails if the simulator would refuse it.

@@ -48,14 +48,14 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     let judged = thread::scope(|scope| scope.spawn(|| rehearse(planned, program, given)).join());
     tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
 
-    match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
+    match judged.unwrap_or_else(|_| Err("the simulator crashed; see the message above".to_string())) {
         Ok((violations, rehearsed)) => {
             planned.is_rehearsed = true;
             planned.violations.extend(violations);
             planned.rehearsed = rehearsed;
         }
         Err(why) => {
-            planned.rehearsed.notes.push(format!("kup has not rehearsed this plan: {why}"));
+            planned.rehearsed.notes.push(format!("this plan was not rehearsed: {why}"));
             let lines = own_lines(&planned.plan, &crate::library::actions()).into_values();
             planned.rehearsed.unjudged =
                 lines.map(|id| (id, "the plan was not rehearsed".to_string())).collect();
@@ -117,9 +117,7 @@ fn rehearse(
     let model = Model::of(real, &planned.session, given)?.with_holder(planned.address_holder.as_deref());
     let steps = || real.steps.iter().filter(|step| model.has(step));
     if steps().count() > MAX_STEPS {
-        return Err(format!(
-            "it has more than {MAX_STEPS} different steps; `kup rehearse` has no such limit"
-        ));
+        return Err(format!("it has more than {MAX_STEPS} distinct steps; `kup rehearse` has no such limit"));
     }
 
     let actions = crate::library::actions();
@@ -145,7 +143,7 @@ fn rehearse(
     // The model has only some of the nodes, so it can lack a line of the user.
     for (line, id) in own_lines {
         if !plan.steps.iter().any(|step| step.span == line && judge.model.has(step)) {
-            judge.unjudged.insert(line, (id, "the rehearsal has no room for its node".to_string()));
+            judge.unjudged.insert(line, (id, "its node did not fit in the rehearsal cluster".to_string()));
         }
     }
     let (violations, rehearsed) = judge.into_results();
@@ -160,7 +158,7 @@ impl Judge<'_> {
         if !self.has_own_lines {
             if !first.unreached.is_empty() && self.violations.is_empty() {
                 let note = format!(
-                    "only the laws have judged the steps after the rehearsal stopped{}",
+                    "later steps were checked only against the safety rules, because the rehearsal stopped{}",
                     described(&first.reason)
                 );
                 self.notes.push(note);
@@ -198,9 +196,9 @@ impl Judge<'_> {
         self.commands.add(self.real, &pass);
         self.unknown_programs.extend(pass.unknown_programs.iter().cloned());
         self.leftovers.extend(pass.leftovers.iter().cloned());
-        let why = "a command fails in the rehearsal, so the commands after it did not run";
+        let why = "a command failed in the rehearsal, so the commands after it did not run";
         self.note_unjudged(&pass.plan, &pass.cut_short, why);
-        let why = "it can stop its node without a drain, in a loop, a function or a condition that the rehearsal does not know";
+        let why = "it may shut down its node without a drain, in a loop, function or condition that the rehearsal cannot evaluate";
         self.note_unjudged(&pass.plan, &pass.hidden_shutdowns, why);
 
         // The laws judge the undos of kup's own verbs in the plan already.
@@ -212,7 +210,7 @@ impl Judge<'_> {
             let mut rollback = self.run_to_end(Way { choice, rolls_back: true })?;
             let actions = crate::library::actions();
             rollback.unreached.retain(|id| has_own_undo(rollback.plan.step(*id), &actions));
-            let why = "the rehearsal of a rollback stopped before the end of its `undo` block";
+            let why = "the rollback rehearsal stopped before the end of its `undo` block";
             self.note_unjudged(&rollback.plan, &rollback.unreached, why);
         }
         Ok(pass)
@@ -315,7 +313,7 @@ impl Judge<'_> {
         let mut rehearsed = Rehearsed { notes: self.notes, by_step: self.commands, ..Rehearsed::default() };
         if self.has_own_lines && !self.unknown_programs.is_empty() {
             let names = shortened(self.unknown_programs, SHOWN).join(", ");
-            rehearsed.notes.push(format!("the rehearsal does not know what these commands change: {names}"));
+            rehearsed.notes.push(format!("the rehearsal cannot simulate these commands: {names}"));
         }
 
         let assumed = self.failures.into_values().map(|text| format!("the rehearsal assumes that {text}"));

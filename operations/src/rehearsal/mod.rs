@@ -150,7 +150,7 @@ impl Rehearsal {
             End::Stuck => Some("stuck"),
             End::Finished => None,
             End::Blocked | End::Paused | End::RolledBack | End::Failed => {
-                self.faults.is_empty().then_some("the run does not reach its end, even without faults")
+                self.faults.is_empty().then_some("the run does not complete, even without faults")
             }
         };
         mistakes.extend(stops.map(|stops| format!("{stops}: {}", self.reason.text)));
@@ -235,7 +235,7 @@ impl Rehearsals<'_> {
             seed,
             faults: faults.clone(),
             end: End::Stuck,
-            reason: Reason::new("kup crashed: its message is above"),
+            reason: Reason::new("kup crashed; see the message above"),
             time: 0,
             broken: Vec::new(),
             worst: None,
@@ -335,7 +335,7 @@ impl Build {
             Ok(Ok(Outcome::Compensated)) => End::RolledBack,
             Ok(Ok(Outcome::Failed)) => End::Failed,
             Ok(Err(error)) => return (End::Stuck, Reason::new(error.to_string()), time),
-            Err(_) => return (End::Stuck, Reason::new("the run did not end in eight days"), time),
+            Err(_) => return (End::Stuck, Reason::new("the run did not finish within eight days"), time),
         };
         (end, reason, time)
     }

@@ -198,11 +198,12 @@ impl<'p> Model<'p> {
         let some = count_workers(&self.inventory);
         let all = count_workers(&self.real.inventory);
         let left_out = match some {
-            MAX_WORKERS => "the others have other steps or versions",
-            _ => "the others have the same steps and versions",
+            MAX_WORKERS => "the rest have different steps or versions",
+            _ => "the rest have the same steps and versions",
         };
-        let fewer = format!("kup has rehearsed this plan with {some} of {all} workers; {left_out}");
-        let mixed = "the rehearsal has not compared versions, because the API servers have different ones";
+        let fewer = format!("the plan was rehearsed with {some} of {all} workers; {left_out}");
+        let mixed =
+            "the rehearsal did not check version skew, because the API servers run different versions";
         let notes = [(some < all).then_some(fewer), self.has_mixed_servers().then(|| mixed.to_string())];
         notes.into_iter().flatten().collect()
     }

@@ -259,5 +259,5 @@ fn stopped_nodes(cluster: &Cluster) -> Vec<String> {
     let world = lock(&cluster.world);
     let nodes = world.nodes.values().filter(|node| world.store.get("nodes", "", &node.name).is_some());
     let stopped = nodes.filter(|node| !node.kubelet_active);
-    stopped.map(|node| format!("the kubelet of {} does not run", node.name)).collect()
+    stopped.map(|node| format!("the kubelet on {} is not running", node.name)).collect()
 }

@@ -245,7 +245,7 @@ impl TestRun {
         self.warnings = cluster.missed_faults();
         if let Some(url) = cluster.unanswered_get() {
             self.warnings.push(format!(
-                "a script ended at an unanswered request; to test the rest, add `answer \"GET {url}\" with \"BODY\"`"
+                "a script stopped at an unanswered request; to test the rest, add `answer \"GET {url}\" with \"BODY\"`"
             ));
         }
         if test.is_playbook {
@@ -308,7 +308,7 @@ impl TestRun {
     /// Returns the actual result if it differs from the expectation, and `None` if the expectation is met.
     pub fn mismatch(&self, expected: &Expectation) -> Option<String> {
         if !self.broken.is_empty() {
-            return Some(format!("a broken law: {}", self.broken.join("; ")));
+            return Some(format!("safety rule violated: {}", self.broken.join("; ")));
         }
         if self.failed_hook.is_some() {
             return self.failed_hook.clone();
@@ -317,7 +317,9 @@ impl TestRun {
         match &expected.condition {
             Condition::Plan(text, _) => match self.plan_text() {
                 Some(shown) if shown.trim_end() == text.trim_end() => None,
-                Some(shown) => Some(format!("another plan:\n{}", diff(text.trim_end(), shown.trim_end()))),
+                Some(shown) => {
+                    Some(format!("the plan differs:\n{}", diff(text.trim_end(), shown.trim_end())))
+                }
                 None => Some(self.summary()),
             },
             Condition::Changes(wanted) => {
@@ -382,7 +384,7 @@ impl TestRun {
     /// Describes the outcome of the run.
     fn summary(&self) -> String {
         let word = match self.outcome {
-            None => return self.messages.first().cloned().unwrap_or_else(|| "only a plan".to_string()),
+            None => return self.messages.first().cloned().unwrap_or_else(|| "planned only".to_string()),
             Some(RunOutcome::Done) => "done",
             Some(RunOutcome::Paused) => "paused",
             Some(RunOutcome::Undone) => "undone",
@@ -408,7 +410,7 @@ impl TestRun {
         }
         Err(self.mistake(steps).unwrap_or_else(|| match self.with_verb(&steps.verb).as_slice() {
             [] => format!("the plan has no step `{}`", steps.verb),
-            alike => format!("the plan has other ones: {}", list(plan, alike)),
+            alike => format!("the plan only has these similar steps: {}", list(plan, alike)),
         }))
     }
 
@@ -423,11 +425,11 @@ impl TestRun {
             let has_verb =
                 |hook: &&Hook| hook.steps.iter().any(|step| unnumbered(&step.action) == steps.verb);
             let hook = started.find(has_verb).filter(|_| steps.args.is_empty() && steps.node.is_none())?;
-            return Some(format!("`on {}` ran it, and a test does not see the steps of hooks", hook.text));
+            return Some(format!("`on {}` ran it, but tests cannot see steps in hooks", hook.text));
         }
         match &steps.node {
             Some(node) if !inventory.nodes.contains_key(node) && !self.joining.contains(node) => {
-                Some(format!("there is no node `{node}`"))
+                Some(format!("unknown node `{node}`"))
             }
             _ => steps.mistake.clone(),
         }
@@ -470,7 +472,7 @@ impl TestRun {
         ]
         .into_iter()
         .find(|(outcome, _)| self.has_outcome(id, *outcome))
-        .map_or("did not begin", |(_, word)| word)
+        .map_or("did not start", |(_, word)| word)
     }
 
     /// Describes the first violation of the expected order, or why the order cannot be checked. Returns
@@ -496,7 +498,7 @@ impl TestRun {
         let pairs = first.iter().flat_map(|a| second.iter().map(move |b| (*a, *b)));
         let mut early = pairs.filter(|(a, b)| done(*a).is_none_or(|done| Some(done) > begin(*b)));
         let (a, b) = early.next()?;
-        Some(format!("{} began before {} was done", step_name(plan, b), step_name(plan, a)))
+        Some(format!("{} started before {} finished", step_name(plan, b), step_name(plan, a)))
     }
 }
 

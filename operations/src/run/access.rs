@@ -72,9 +72,10 @@ impl RunAccess {
     pub(crate) fn explain(&self, mut error: Error) -> Error {
         if error.exit == Exit::Environment && !self.missing.is_empty() {
             let missing = one_line(&self.missing.join(", "));
-            error
-                .hints
-                .insert(0, format!("the run had {missing}: add this with the values for this machine"));
+            error.hints.insert(
+                0,
+                format!("the run was started with {missing}; add the equivalent for this machine"),
+            );
         }
         error
     }

@@ -60,8 +60,8 @@ pub fn pack(cx: &Context, run: &str, file: &Path) -> Result<RunRecord> {
     let saved = RunRecord::open(cx, Some(run))?;
     let name = saved.id();
     if saved.is_alive() {
-        return Err(Error::new(Exit::Locked, format!("another kup works on run {name}"))
-            .hint("pause it with `kup pause`, and pack it then"));
+        return Err(Error::new(Exit::Locked, format!("run {name} is in use by another kup process"))
+            .hint("pause it with `kup pause`, then pack it"));
     }
     let packed = saved.folder.pack()?;
     // Never overwrite a file, and allow only the user to read it.

@@ -39,7 +39,7 @@ pub(super) async fn write(ports: &Ports, run: &str, note: Option<ChangingRun>) {
         notes::write(ports, changes(known, run, note)).await
     };
     if let Err(error) = written.await {
-        tracing::warn!(%error, "the note of the run was not written to the cluster");
+        tracing::warn!(%error, "the run was not recorded in the cluster");
     }
 }
 

@@ -37,7 +37,8 @@ impl Changes {
                 "it is being rolled back",
             )?;
         }
-        self.settings.map_or(Ok(()), |settings| saved.append(Input::ChangeSettings(settings), "it is over"))
+        self.settings
+            .map_or(Ok(()), |settings| saved.append(Input::ChangeSettings(settings), "it has finished"))
     }
 }
 
@@ -75,15 +76,15 @@ pub(crate) fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
         [one] => Ok(*one),
         [] => {
             let keys = plan.steps.iter().map(|step| step.key.as_str());
-            let otherwise = format!("`kup show {} --json` has the keys of its steps", saved.id());
+            let otherwise = format!("`kup show {} --json` lists its step keys", saved.id());
             let error = Error::usage(format!("the run has no step `{wanted}`"));
             Err(error.did_you_mean(wanted, keys, &otherwise))
         }
         many => {
             let names = many.iter().take(3).map(|id| format!("`{}`", plan.step(*id).key));
             let names = names.collect::<Vec<_>>().join(", ");
-            Err(Error::usage(format!("`{wanted}` fits {} steps: {names}", many.len()))
-                .hint("give the whole key"))
+            Err(Error::usage(format!("`{wanted}` matches {} steps: {names}", many.len()))
+                .hint("use the full step key"))
         }
     }
 }
@@ -103,18 +104,18 @@ pub fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
     let name = saved.id();
     let key = &saved.plan().step(id).key;
     if let StepState::Running { .. } = step_state(scheduler, id, false) {
-        let message = format!("`{key}` was running when the run ended, and its outcome is unknown");
-        return Err(Error::usage(message).hint(format!("`kup resume {name}` asks its node first")));
+        let message = format!("`{key}` was running when the run stopped, and its outcome is unknown");
+        return Err(Error::usage(message).hint(format!("`kup resume {name}` checks its node first")));
     }
-    let message = format!("it is too late for `{key}`: it has ended, or the run is being rolled back");
+    let message = format!("it is too late for `{key}`: it has finished, or the run is being rolled back");
     Err(Error::usage(message).see_status(name))
 }
 
 /// Fails if another process is executing the run.
 pub fn must_be_idle(saved: &RunRecord) -> Result<()> {
     if saved.is_alive() {
-        let message = format!("another kup works on run {}", saved.id());
-        return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
+        let message = format!("run {} is in use by another kup process", saved.id());
+        return Err(Error::new(Exit::Locked, message).hint("wait for it, or check it with `kup status`"));
     }
     Ok(())
 }
@@ -136,8 +137,8 @@ pub fn must_be_excludable(saved: &RunRecord, node: &str) -> Result<()> {
         return Ok(());
     }
     let hint =
-        format!("to replace a broken one: `kup run std/node-replace --set old={node} --set gone=true`");
-    let error = Error::usage(format!("`{node}` cannot be left out: the other nodes need it"));
+        format!("to replace a broken node: `kup run std/node-replace --set old={node} --set gone=true`");
+    let error = Error::usage(format!("`{node}` cannot be excluded: the other nodes depend on it"));
     Err(error.hint(saved.options.complete_hint(&hint)))
 }
 
@@ -150,7 +151,8 @@ pub fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<()> {
     let run = saved.id();
     let names = names.join("`, `");
     let hint =
-        format!("fix the cause, then `kup resume {run}`; or end the run: `kup abort {run} --why TEXT`");
-    let error = Error::usage(format!("`{names}` cannot be left out: the run changes nothing else"));
+        format!("fix the cause and run `kup resume {run}`, or abort with `kup abort {run} --why TEXT`");
+    let error =
+        Error::usage(format!("`{names}` cannot be excluded: the run would have nothing left to change"));
     Err(error.hint(saved.options.complete_hint(&hint)))
 }

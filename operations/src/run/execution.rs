@@ -98,9 +98,9 @@ impl Execution<'_> {
         broken.iter().for_each(|sentence| self.cx.report(Notice::BrokenLaw { sentence }));
         let ended = match outcome {
             Ok(Outcome::Done | Outcome::Compensated) if !broken.is_empty() => {
-                let error =
-                    Error::new(Exit::Failed, "the simulated run broke a law").in_run(&self.saved.folder);
-                Err(error.hint("correct the playbook before you run it on a real cluster"))
+                let error = Error::new(Exit::Failed, "the simulated run violated a safety rule")
+                    .in_run(&self.saved.folder);
+                Err(error.hint("fix the playbook before you run it on a real cluster"))
             }
             Ok(outcome) => {
                 // A run that is over reports what it has left behind, and a rollback also the nodes that are still broken.

@@ -51,8 +51,8 @@ impl RunKey {
         let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let is_label = !key.starts_with('-') && !key.ends_with('-') && (1..=63).contains(&key.len());
         if !is_label || !key.chars().all(is_valid) {
-            return Err(Error::usage(format!("`{}` cannot be a key", one_line(key)))
-                .hint("a key has at most 63 lowercase letters, digits and `-`, and begins and ends with a letter or digit"));
+            return Err(Error::usage(format!("`{}` is not a valid key", one_line(key)))
+                .hint("use at most 63 lowercase letters, digits and `-`, starting and ending with a letter or digit"));
         }
 
         // Only the process with the lock on the file of the key may use it.
@@ -69,7 +69,7 @@ impl RunKey {
         let last = last(&cx.store()?, key);
         locked.map_err(|error| match error {
             TryLockError::WouldBlock => {
-                busy(key).hint(format!("wait for it, or look at it with `kup status {key}`"))
+                busy(key).hint(format!("wait for it, or check it with `kup status {key}`"))
             }
             TryLockError::Error(e) => failed(e),
         })?;
@@ -78,8 +78,8 @@ impl RunKey {
         let namespace = cx.global.journal.as_deref();
         let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
         if namespace.is_some() && is_in_pod && pod::uid().is_none() {
-            let message = format!("${} is not set, but kup runs in a pod", pod::UID);
-            return Err(Error::environment(message).hint("set it to `fieldPath: metadata.uid` of the pod"));
+            let message = format!("${} is not set, but kup is running in a pod", pod::UID);
+            return Err(Error::environment(message).hint("set it from the pod's `fieldPath: metadata.uid`"));
         }
         let secrets = namespace.map(|namespace| SecretStore::connect(cx, namespace)).transpose()?;
 
@@ -120,8 +120,8 @@ impl RunKey {
 
         let hash = &saved.stored.digest;
         if let Some(wanted) = plan.filter(|wanted| !hash.starts_with(*wanted)) {
-            let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
-            return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
+            let message = format!("run {run} was started with plan {hash}, not `{wanted}`");
+            return Err(Error::new(Exit::Blocked, message).hint("omit `--plan` to continue it"));
         }
         Ok(Some((saved, changes)))
     }
@@ -191,7 +191,7 @@ impl RunKey {
         let writer = if self.secrets.is_some() { self.me.clone() } else { String::new() };
         let written = KeyFile { run: run.to_string(), writer }.write(&self.file);
         written.map_err(|e| {
-            Error::environment(format!("cannot write the file of the key `{}`: {e}", self.asked.key))
+            Error::environment(format!("cannot write the file for key `{}`: {e}", self.asked.key))
         })
     }
 
@@ -232,7 +232,7 @@ impl RunKey {
             }
         }
         Err(Error::usage(format!("run {run} has the key `{}`, but {difference}", self.asked.key))
-            .hint(format!("use another `--key`, or look at that run with `kup status {run}`")))
+            .hint(format!("use a different `--key`, or check that run with `kup status {run}`")))
     }
 }
 

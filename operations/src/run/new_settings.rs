@@ -17,13 +17,13 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
     }
     let options: Vec<String> = pairs.iter().map(|pair| format!("--set {}", shell_word(pair))).collect();
     let refuse = |reason: &str| {
-        let message = format!("run {} cannot take `{}`: {reason}", saved.id(), options.join(" "));
+        let message = format!("run {} cannot be resumed with `{}`: {reason}", saved.id(), options.join(" "));
         Error::new(Exit::Blocked, message)
     };
 
     // kup needs the playbook to see what the new values change in the plan.
     let Some(playbook) = stored_playbook::read(saved) else {
-        let reason = "an older kup has planned it, and its playbook has changed or is not on this machine";
+        let reason = "it was planned by an older kup, and its playbook has changed or is not on this machine";
         return Err(with_new_run(refuse(reason), saved, pairs));
     };
     let given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
@@ -36,25 +36,26 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
             Ok(Some(NewSettings { why: why.to_string(), ..settings }))
         }
         Err(Refusal::Params(wrong)) => Err(params::explained(&wrong[0])),
-        Err(Refusal::NoEffect) => Err(refuse("no step that is still open uses it")
+        Err(Refusal::NoEffect) => Err(refuse("no remaining step uses it")
             .hint(format!("continue without it: `{}`", saved.command("resume")))),
         Err(Refusal::OtherPlan(reason)) => {
-            Err(with_new_run(refuse(&format!("{reason}, and that is another plan")), saved, pairs))
+            Err(with_new_run(refuse(&format!("{reason}, which requires a new plan")), saved, pairs))
         }
     }
 }
 
 /// Adds the commands that replace a run by one with other values.
 fn with_new_run(error: Error, saved: &RunRecord, pairs: &[String]) -> Error {
-    let abort = saved.options.complete(&format!("kup abort {} --why 'other settings'", saved.id()));
-    let error = error.hint(format!("end this run: `{abort}`"));
+    let abort = saved.options.complete(&format!("kup abort {} --why 'new settings'", saved.id()));
+    let error = error.hint(format!("abort this run: `{abort}`"));
     let Some(mut args) = saved.run_options() else {
-        return error
-            .hint("then start the playbook again with the new values; it does only the work that is left");
+        return error.hint("then rerun the playbook with the new values; it does only the remaining work");
     };
     for (name, value) in pairs.iter().filter_map(|pair| pair.split_once('=')) {
         args.set_value(name.trim(), value);
     }
-    error
-        .hint(format!("then a new run does the work that is left: `{}`", args.command("run", &saved.options)))
+    error.hint(format!(
+        "then start a new run for the remaining work: `{}`",
+        args.command("run", &saved.options)
+    ))
 }

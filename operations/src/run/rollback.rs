@@ -32,7 +32,7 @@ pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
             .extend(nodes.find(|node| scheduler.can_roll_back_node(node)).map(|node| node_rollback(node)));
     }
     for command in commands {
-        error = error.hint(format!("one node can still go back: `{}`", command.line(saved)));
+        error = error.hint(format!("a single node can still be rolled back: `{}`", command.line(saved)));
     }
     Err(with_new_runs(saved, error))
 }
@@ -59,22 +59,23 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
     }
     if saved.state().goes_back() {
         let error =
-            Error::usage(format!("{node} cannot go back alone: all of run {run} is being rolled back"));
+            Error::usage(format!("cannot roll back only {node}: all of run {run} is being rolled back"));
         return Err(error.hint(format!("continue with `{}`", saved.command("rollback"))));
     }
     if let Some(other) = scheduler.node_in_rollback() {
-        let error = Error::usage(format!("{node} cannot go back yet: the rollback of {other} has not ended"));
+        let error =
+            Error::usage(format!("cannot roll back {node} yet: the rollback of {other} is unfinished"));
         return Err(error.hint(format!("finish it first: `{}`", node_rollback(other).line(saved))));
     }
 
     let why = match scheduler.end_of_way_back_of(node) {
-        Some(end) => format!("`{}` cannot be undone on one node", saved.plan().step(end).key),
-        None => format!("run {run} has no change to undo in a lane of this node"),
+        Some(end) => format!("`{}` cannot be undone on a single node", saved.plan().step(end).key),
+        None => format!("run {run} has no changes to undo on this node"),
     };
     let error =
         Error::new(Exit::Blocked, format!("{node} cannot be rolled back: {why}")).hint("nothing was changed");
     Err(match scheduler.point_of_no_return() {
-        None => error.hint(format!("the whole run can go back: `{}`", saved.command("rollback"))),
+        None => error.hint(format!("you can roll back the whole run: `{}`", saved.command("rollback"))),
         Some(_) => with_new_runs(saved, error),
     })
 }
@@ -94,21 +95,21 @@ pub fn step_must_have_way_back(saved: &RunRecord, id: StepId) -> Result<()> {
     let mut hint = format!("`{}` shows the next commands", saved.command("status"));
 
     let why = if !is_addon(plan, id) {
-        "`--step` undoes only manifests, charts and API objects outside of a node's turn".to_string()
+        "`--step` undoes only manifests, charts and API objects outside of a node's steps".to_string()
     } else if !is_idle(saved) {
         hint = format!("pause it first: `{}`", saved.command("pause"));
         "the run is in progress".to_string()
     } else if scheduler.can_roll_back_step(id) {
         return Ok(());
     } else if !scheduler.can_undo(id) {
-        "it has changed nothing".to_string()
+        "it changed nothing".to_string()
     } else if let Some(later) = scheduler.change_after(id) {
         if let Some(node) = plan.subject(later).filter(|node| scheduler.can_roll_back_node(node)) {
             hint = format!("roll back {node} first: `{}`", node_rollback(node).line(saved));
         }
         format!("the later change `{}` may depend on it", plan.step(later).key)
     } else {
-        "another rollback has not ended".to_string()
+        "another rollback is unfinished".to_string()
     };
     let message = format!("`{}` cannot be undone alone: {why}", plan.step(id).key);
     Err(Error::new(Exit::Blocked, message).hint("nothing was changed").hint(hint))
@@ -117,7 +118,7 @@ pub fn step_must_have_way_back(saved: &RunRecord, id: StepId) -> Result<()> {
 /// Adds the playbooks that go back after the point of no return.
 fn with_new_runs(saved: &RunRecord, mut error: Error) -> Error {
     for (purpose, command) in way_back::for_run(saved) {
-        error = error.hint(format!("a new run goes back, {purpose}: `{command}`"));
+        error = error.hint(format!("downgrade in a new run ({purpose}): `{command}`"));
     }
     error
 }

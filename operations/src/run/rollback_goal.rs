@@ -56,15 +56,15 @@ pub(super) async fn must_fit_versions(cx: &Context, ports: &Ports, saved: &RunRe
 
     let names: Vec<String> = staying.iter().map(|node| node.name.clone()).collect();
     let message = format!(
-        "run {} cannot be rolled back: its API servers would go back to {old}, and the kubelet of {} is newer",
+        "run {} cannot be rolled back: its API servers would return to {old}, but the kubelet on {} is newer",
         saved.id(),
         first_of(&names)
     );
     let error = Error::new(Exit::Blocked, one_line(&message)).hint("nothing was changed");
     Err(if staying.iter().all(|node| node.is_worker()) {
-        error.hint(format!("take the workers back first: `{}`", workers_back(saved, old)))
+        error.hint(format!("downgrade the workers first: `{}`", workers_back(saved, old)))
     } else {
-        error.hint(format!("this run has not installed it; install the kubelet {old} there first"))
+        error.hint(format!("this run did not install that kubelet; install kubelet {old} there first"))
     })
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn must_be_reached(ports: &Ports, saved: &RunRecord, node: Opti
     let missed = loop {
         let missed = match stdlib::inventory::current(ports, before).await {
             Ok(now) => differences(saved, &now, &nodes, node.is_some()),
-            Err(failure) => vec![format!("kup cannot look at the cluster: {}", failure.message)],
+            Err(failure) => vec![format!("kup cannot read the cluster state: {}", failure.message)],
         };
         if missed.is_empty() {
             return Ok(());
@@ -91,17 +91,19 @@ pub(super) async fn must_be_reached(ports: &Ports, saved: &RunRecord, node: Opti
         ports.clock.sleep(INTERVAL).await;
     };
 
-    let message = format!("the rollback has undone all that it can, but {}", first_of(&missed));
+    let message = format!("the rollback undid everything it could, but {}", first_of(&missed));
     let mut error = Error::new(Exit::Failed, one_line(&message));
     let worker = node.and_then(|node| before.nodes.get(node)).filter(|node| node.is_worker());
     if let Some(old) = worker.and_then(|worker| worker.kubelet.as_ref())
         && saved.target().is_some_and(|target| old < target)
     {
         let command = format!("{} --only {}", workers_back(saved, old), shell_word(node.unwrap_or_default()));
-        error = error
-            .hint(format!("if another run or a person has changed it, install the old version: `{command}`"));
+        error = error.hint(format!(
+            "if it was changed manually or by another run, install the old version: `{command}`"
+        ));
     }
-    Err(error.hint(format!("repair the nodes, and check them: `{}`", new_run(saved, "std/validate", &[]))))
+    Err(error
+        .hint(format!("repair the nodes, then validate them: `{}`", new_run(saved, "std/validate", &[]))))
 }
 
 /// Does the same for a rollback that has ended earlier.
@@ -131,12 +133,12 @@ fn differences(saved: &RunRecord, now: &Inventory, nodes: &BTreeSet<&str>, is_al
         };
         let is_upgrade = saved.target().is_some();
         if !node.ready && !node.outside_cluster && (was.ready || is_alone || is_upgrade) {
-            found.push(format!("{name} is not Ready"));
+            found.push(format!("{name} is NotReady"));
         } else if is_upgrade && is_alone {
             // The earlier hops of a run stay.
             let undone = undone_kubelet(saved, name).filter(|version| was.kubelet.as_ref() != Some(version));
             if let Some(version) = undone.filter(|version| node.kubelet.as_ref() == Some(version)) {
-                found.push(format!("{name} still runs the kubelet {version}"));
+                found.push(format!("{name} still runs kubelet {version}"));
             }
         } else if is_upgrade {
             let parts =
@@ -145,7 +147,7 @@ fn differences(saved: &RunRecord, now: &Inventory, nodes: &BTreeSet<&str>, is_al
                 if let (Some(was), Some(now)) = (was, now)
                     && was != now
                 {
-                    found.push(format!("the {part} of {name} is {now}, and not {was}"));
+                    found.push(format!("the {part} on {name} runs {now} instead of {was}"));
                 }
             }
         }

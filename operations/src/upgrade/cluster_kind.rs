@@ -53,14 +53,15 @@ impl KnownCluster {
             let (ports, name) = environment.connect_named(&cx).await?;
             let kube = ports.kube.ok_or_else(|| {
                 Error::usage("without a cluster, kup cannot choose a playbook")
-                    .hint("name the playbook with `kup run`; `kup doc playbooks` lists them")
+                    .hint("run a playbook with `kup run`; list them with `kup doc playbooks`")
             })?;
             Ok((stdlib::inventory::cluster(&kube).await.map_err(Error::of_failure)?, name))
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
         let inventory = inventory.without(&args.without);
         must_not_run_talos(&inventory).map_err(|error| Error::of(Exit::Environment, error.hinted()))?;
-        let version = inventory.version.clone().ok_or_else(|| unknown("the API reports no version"))?;
+        let version =
+            inventory.version.clone().ok_or_else(|| unknown("the API server reports no version"))?;
         Ok(KnownCluster { name, kind: ClusterKind::of(&inventory, &version)?, version, inventory })
     }
 
@@ -91,7 +92,7 @@ impl ClusterKind {
             _ if version.vendor.starts_with("-gke") => ClusterKind::Gke,
             _ if nodes().any(is_of_aks) => ClusterKind::Aks,
             _ if version.vendor.is_empty() => ClusterKind::Binaries,
-            _ => return Err(unknown(&format!("kup does not know the distribution of {version}"))),
+            _ => return Err(unknown(&format!("unrecognized distribution in version {version}"))),
         })
     }
 
@@ -123,7 +124,7 @@ impl ClusterKind {
 
 fn unknown(why: &str) -> Error {
     Error::environment(format!("cannot choose a playbook for this cluster: {why}"))
-        .hint("if one in `kup doc playbooks` fits, name it with `kup run`")
+        .hint("if one in `kup doc playbooks` fits, run it with `kup run`")
 }
 
 /// Reads the cluster. If its API shows no control plane, only a hosts file can show that the cluster is self-built.
@@ -132,9 +133,11 @@ pub fn read_cluster(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
     let has_control_plane = cluster.inventory.nodes.values().any(|node| node.control_plane);
     let knows_all_hosts = has_control_plane || args.hosts.is_some() || args.sim.is_some();
     if cluster.kind == ClusterKind::Binaries && !knows_all_hosts {
-        return Err(Error::environment("no node runs an API server, and this is not a cluster of EKS, GKE or AKS")
-            .hint("if you have built it yourself, name its control plane hosts with `--hosts FILE`; see `kup doc hosts`")
-            .hint("if another provider manages it, upgrade it with the tools of that provider"));
+        return Err(Error::environment(
+            "no node runs an API server, and this is not an EKS, GKE or AKS cluster",
+        )
+        .hint("for a self-built cluster, list the control plane hosts in `--hosts FILE`; see `kup doc hosts`")
+        .hint("if another provider manages it, upgrade it with that provider's tools"));
     }
     Ok(cluster)
 }

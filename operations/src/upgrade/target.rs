@@ -32,7 +32,7 @@ pub fn parse(text: &str) -> Result<Release> {
         let error = Error::usage(format!("`{text}` is not a version such as `v1.37` or `v1.37.4`"));
         match text.starts_with("std/") || text.ends_with(".kup") {
             true => error.hint(format!("to run a playbook: `kup run {text}`")),
-            false => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
+            false => error.hint("`kup upgrade` lists the versions available for this cluster"),
         }
     })
 }
@@ -47,20 +47,21 @@ impl Target {
             // EKS chooses the patch itself.
             (Release::Minor(minor), ClusterKind::Eks) => return Ok(Target::new("eks", minor.to_string())),
             (Release::Minor(minor), ClusterKind::Gke) => {
-                return Err(Error::usage(format!("only GKE knows its versions of {minor}")).hint(
-                    "list them with `gcloud container get-server-config --location LOCATION`, and name one",
+                return Err(Error::usage(format!("GKE needs a full version, not just {minor}")).hint(
+                    "list the versions with `gcloud container get-server-config --location LOCATION`",
                 ));
             }
             (Release::Minor(minor), _) => {
                 let good = Patches::known().newest_good(*minor, DEFAULT_AGE, today()).map_err(|why| {
-                    Error::usage(why)
-                        .hint("name the patch too; `kup upgrade` lists the versions that kup knows")
+                    Error::usage(why).hint(
+                        "specify the patch version too; `kup upgrade` lists the versions that kup knows",
+                    )
                 })?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
                 let (version, reason) = match running.filter(|running| *running > good.version) {
                     Some(running) => {
-                        (running, format!("in the cluster already, and newer than {}", good.version))
+                        (running, format!("already running in the cluster, and newer than {}", good.version))
                     }
                     None => (good.version, good.reason),
                 };
@@ -71,7 +72,7 @@ impl Target {
         };
         if let Some(build) = build(cluster, &version) {
             reasons.push(format!(
-                "kup uses the build {version}{build}; for another build, write its whole version"
+                "kup uses the build {version}{build}; for a different build, specify its full version"
             ));
             version.vendor = build;
         }

@@ -78,9 +78,9 @@ impl History {
     }
 
     fn busy(&self) -> Error {
-        let message = format!("another kup works on the simulated cluster of run {}", self.first.run());
-        Error::new(Exit::Locked, message)
-            .hint("wait until it ends, then try again; `kup runs` lists the runs")
+        let message =
+            format!("the simulated cluster from run {} is in use by another kup process", self.first.run());
+        Error::new(Exit::Locked, message).hint("try again when it finishes; list runs with `kup runs`")
     }
 
     fn error(&self, verb: &str, error: &io::Error) -> Error {
@@ -236,9 +236,9 @@ fn must_be_stopped(saved: &RunRecord) -> Result<()> {
         return Ok(());
     }
     let run = saved.id();
-    let message = format!("run {run} was interrupted, and holds the lock of this simulated cluster");
+    let message = format!("run {run} was interrupted and still holds the lock on this simulated cluster");
     Err(Error::new(Exit::Locked, message)
-        .hint(format!("continue it with `kup resume {run}`, or end it with `kup abort {run} --why TEXT`")))
+        .hint(format!("continue it with `kup resume {run}`, or abort it with `kup abort {run} --why TEXT`")))
 }
 
 /// Lets the time between two runs pass. A new run adds its faults and answers.
@@ -301,8 +301,8 @@ impl Replay<'_> {
     fn events(&self) -> Result<(&[Timed], Vec<Timed>)> {
         let all = &self.saved.recorded.events;
         let Some(own) = all.get(self.from..self.until.unwrap_or(all.len())) else {
-            let error = Error::environment("its journal is shorter than its simulated cluster needs");
-            return Err(error.hint("start again on a new simulated cluster").in_run(&self.saved.folder));
+            let error = Error::environment("its journal is too short to rebuild the simulated cluster");
+            return Err(error.hint("start over on a new simulated cluster").in_run(&self.saved.folder));
         };
         let earlier = &all[..self.from];
         let start = earlier.last().map_or(0, |(at, _)| *at);

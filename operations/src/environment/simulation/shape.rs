@@ -21,12 +21,14 @@ const MAX_PENDING: usize = 5000;
 
 pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
     let mut shape = match is_shape_file(text) {
-        true => sim::Shape::from_toml(&loader::read(Path::new(text), "shape file")?)
+        true => sim::Shape::from_toml(&loader::read(Path::new(text), "cluster spec")?)
             .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
         false => sim::Shape::parse(text).map_err(|e| {
             Error::usage(format!("`--sim {text}`: {e}"))
-                .hint(format!("a shape looks like `{DEFAULT_NODES}@{EXAMPLE_VERSION}`, or is a .toml file"))
-                .hint("for the simulated cluster of an earlier run, write `--sim run:ID`")
+                .hint(format!(
+                    "use a cluster spec such as `{DEFAULT_NODES}@{EXAMPLE_VERSION}`, or a .toml file"
+                ))
+                .hint("to reuse the simulated cluster from an earlier run, use `--sim run:ID`")
         })?,
     };
     if text.split_once('@') == Some((DEFAULT_NODES, EXAMPLE_VERSION)) {
@@ -34,7 +36,7 @@ pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
     }
 
     let Some((count, what, hint)) = exceeded_limit(&shape) else { return Ok(shape) };
-    Err(Error::usage(format!("`--sim {text}`: {count} {what} are too many")).hint(hint))
+    Err(Error::usage(format!("`--sim {text}`: too many {what} ({count})")).hint(hint))
 }
 
 /// Returns how many of which things a shape has, if they are too many, and a hint.
@@ -44,7 +46,7 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
     let others = [shape.control_plane, etcd, shape.hosts.len(), shape.joins.len()];
     let nodes = sum(&mut shape.pools.iter().map(|pool| pool.count).chain(others));
     if nodes > MAX_NODES {
-        let hint = format!("a cluster has at most {MAX_NODES} nodes, a simulated one too");
+        let hint = format!("Kubernetes and the simulator support at most {MAX_NODES} nodes");
         return Some((nodes, "nodes", hint));
     }
     for (count, what) in [(shape.control_plane, "control plane nodes"), (etcd, "etcd hosts")] {
@@ -72,8 +74,8 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
 
 pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> {
     let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
-    let fault =
-        sim::Fault::parse(text).map_err(|e| wrong(e).hint("a fault looks like `F26@w2`: number and node"))?;
+    let fault = sim::Fault::parse(text)
+        .map_err(|e| wrong(e).hint("use a fault code and a node, such as `F26@w2`"))?;
     must_have_node(shape, &fault.node, wrong)?;
     if !shape.has_cluster() {
         fault.check_host().map_err(wrong)?;
@@ -88,7 +90,7 @@ pub(super) fn must_have_node(shape: &sim::Shape, node: &str, wrong: impl Fn(Stri
     }
     if !shape.has_cluster() {
         let hint = format!("the hosts are `{}`", shape.hosts.join("`, `"));
-        return Err(wrong(format!("there is no host `{node}`")).hint(hint));
+        return Err(wrong(format!("unknown host `{node}`")).hint(hint));
     }
     let groups = [shape.control_plane_names(), shape.etcd_hosts()].into_iter();
     let range = |names: Vec<String>| match names.as_slice() {

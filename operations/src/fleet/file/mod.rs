@@ -30,7 +30,7 @@ use crate::plan::accept::{self, IF_IT_EXISTS};
 use crate::playbook::compile;
 use crate::{Error, Result};
 
-const FORMAT_HINT: &str = "a fleet has a `target` or a `playbook`, parameters as `set.NAME = \"VALUE\"`, and \
+const FORMAT_HINT: &str = "a fleet needs a `target` or a `playbook`, parameters as `set.NAME = \"VALUE\"`, and \
                            `[[wave]]` tables with `name` and `clusters`; `kup doc fleets` has an example";
 
 /// The maximum length of the name of a cluster. Together with the name of the fleet, it is the key of a run, which has
@@ -212,7 +212,8 @@ fn kup() -> String {
 
 fn namespace<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
     let text = String::deserialize(source)?;
-    let wrong = || D::Error::custom("a namespace has lowercase letters, digits and `-`, for example `kup`");
+    let wrong =
+        || D::Error::custom("a namespace must consist of lowercase letters, digits and `-`, such as `kup`");
     Some(text).filter(|text| is_name(text) && text.len() <= MAX_CLUSTER_NAME).ok_or_else(wrong)
 }
 
@@ -253,15 +254,15 @@ fn check_name(what: &str, name: &Spanned<String>, longest: usize) -> Result<(), 
         return Ok(());
     }
     if fits {
-        let message = format!("`{text}` is too long for the name of a {what}");
-        return mistake(name.span().start, message, format!("write at most {longest} letters"));
+        let message = format!("`{text}` is too long for a {what} name");
+        return mistake(name.span().start, message, format!("use at most {longest} characters"));
     }
     let hint = match what {
-        "cluster" => "write lowercase letters, digits and `-`; `[cluster.NAME]` can have another `context`",
-        "fleet" => "write lowercase letters and digits, for example `name = \"spring27\"`",
-        _ => "write lowercase letters, digits and `-`",
+        "cluster" => "use lowercase letters, digits and `-`; `[cluster.NAME]` can set a different `context`",
+        "fleet" => "use lowercase letters and digits, for example `name = \"spring27\"`",
+        _ => "use lowercase letters, digits and `-`",
     };
-    mistake(name.span().start, format!("`{}` cannot be the name of a {what}", text.escape_debug()), hint)
+    mistake(name.span().start, format!("`{}` is not a valid {what} name", text.escape_debug()), hint)
 }
 
 /// Returns the name of a fleet whose file does not have one.
@@ -275,14 +276,15 @@ fn name_of(file: &Path) -> Result<Spanned<String>, Mistake> {
         stem.to_lowercase().chars().filter(char::is_ascii_alphanumeric).take(MAX_NAME).collect();
     let stem = stem.escape_debug();
     let example = if plain.is_empty() { "spring27" } else { &plain };
-    let hint = format!("write lowercase letters and digits as the first line: `name = \"{example}\"`");
-    mistake(0, format!("the fleet needs a name, because the name of its file, `{stem}`, cannot be one"), hint)
+    let hint =
+        format!("add a name with lowercase letters and digits as the first line: `name = \"{example}\"`");
+    mistake(0, format!("the fleet needs a name, because its file name, `{stem}`, is not a valid one"), hint)
 }
 
 /// Checks that a text does not change when it becomes part of a command line. The message calls it `shown`.
 fn check_text(at: usize, text: &str, shown: &str) -> Result<(), Mistake> {
     match text.chars().any(|c| c == '\n' || is_unsafe(c)) {
-        true => mistake(at, format!("`{}` is not one line of plain text", shown.escape_debug()), ""),
+        true => mistake(at, format!("`{}` must be a single line of plain text", shown.escape_debug()), ""),
         false => Ok(()),
     }
 }
@@ -340,14 +342,14 @@ impl Fleet {
     pub fn ended_acceptances(&self) -> BTreeSet<String> {
         let today = jiff::Zoned::now().date();
         let ended = self.clusters().flat_map(|cluster| &cluster.accepted).filter(|one| one.until < today);
-        ended.map(|one| format!("`{}` was accepted until {}", one.finding, one.until)).collect()
+        ended.map(|one| format!("the acceptance of `{}` expired on {}", one.finding, one.until)).collect()
     }
 
     /// Says how to start another upgrade with this file.
     pub(crate) fn other_upgrade(&self) -> String {
         let file = self.file.display();
         format!(
-            "to start another upgrade, write another name as the first line of `{file}`: `name = \"spring27\"`"
+            "to start another upgrade, set a new name in the first line of `{file}`: `name = \"spring27\"`"
         )
     }
 
@@ -481,14 +483,14 @@ impl File {
         let name = self.name.clone().map_or_else(|| name_of(file), Ok)?;
         check_name("fleet", &name, MAX_NAME)?;
         if self.wave.is_empty() {
-            return mistake(0, "the fleet has no wave".to_string(), FORMAT_HINT);
+            return mistake(0, "the fleet has no waves".to_string(), FORMAT_HINT);
         }
         let given: Vec<(String, Data)> =
             self.set.iter().map(|(name, value)| parameters::read(name, value)).collect::<Result<_, _>>()?;
         self.check_clusters(&waves_by_cluster(&self.wave)?)?;
         let target = self.target(name.get_ref())?;
         let Some(playbook) = self.playbook.clone().or(target.as_ref().map(|_| UPGRADE.into())) else {
-            return mistake(0, "the fleet has no `target` and no `playbook`".to_string(), FORMAT_HINT);
+            return mistake(0, "the fleet has neither a `target` nor a `playbook`".to_string(), FORMAT_HINT);
         };
         Ok(Fleet {
             file: file.to_path_buf(),
@@ -514,14 +516,14 @@ impl File {
             }
             let near = dsl::nearest(cluster.get_ref(), wave_of.keys().map(String::as_str));
             let hint = near.map(|near| format!("did you mean `{near}`?"));
-            let hint = hint.as_deref().unwrap_or("add it to the `clusters` of a wave");
-            mistake(cluster.span().start, format!("no wave has the cluster `{cluster}`"), hint)
+            let hint = hint.as_deref().unwrap_or("add it to a wave's `clusters`");
+            mistake(cluster.span().start, format!("cluster `{cluster}` is not in any wave"), hint)
         };
         for (cluster, access) in &self.cluster {
             must_exist(cluster)?;
             let Access { sim, window, with, .. } = access.clone();
             if sim.is_some() && *access != (Access { sim, window, with, ..Access::default() }) {
-                let why = "has `sim` and something else; a simulated cluster needs only `sim`";
+                let why = "combines `sim` with connection settings; a simulated cluster needs only `sim`";
                 return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
             }
         }
@@ -587,14 +589,14 @@ fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mist
             return mistake(at, format!("two waves are named `{name}`"), "");
         }
         if wave.clusters.is_empty() {
-            return mistake(at, format!("the wave `{name}` has no clusters"), "");
+            return mistake(at, format!("wave `{name}` has no clusters"), "");
         }
         for cluster in &wave.clusters {
             check_name("cluster", cluster, MAX_CLUSTER_NAME)?;
             if let Some(other) = wave_of.insert(cluster.get_ref().clone(), name.clone()) {
                 let message = match other == *name {
-                    true => format!("the cluster `{cluster}` is twice in the wave `{name}`"),
-                    false => format!("the cluster `{cluster}` is in the waves `{other}` and `{name}`"),
+                    true => format!("cluster `{cluster}` is listed twice in wave `{name}`"),
+                    false => format!("cluster `{cluster}` is in two waves, `{other}` and `{name}`"),
                 };
                 return mistake(cluster.span().start, message, "");
             }
@@ -705,7 +707,7 @@ until = 2020-12-31
                 "F, line 12: the cluster `dev-1` is in the waves `canary` and `stage`",
             ),
             ("\"stage-1\"", "\"stage-2\"", "F, line 12: the cluster `stage-2` is twice in the wave `stage`"),
-            ("\"stage-1\"", "\"Stage_1\"", "`[cluster.NAME]` can have another `context`"),
+            ("\"stage-1\"", "\"Stage_1\"", "`[cluster.NAME]` can set a different `context`"),
             (
                 "[cluster.dev-1]",
                 "[cluster.dev-2]",
@@ -727,6 +729,6 @@ until = 2020-12-31
             let error = read(&FLEET.replacen(old, new, 1)).map(|fleet| fleet.name).unwrap_err();
             assert!(error.contains(expected), "{new}: `{expected}` is not in:\n{error}");
         }
-        assert!(read("playbook = \"a.kup\"\n").unwrap_err().starts_with("F, line 1: the fleet has no wave"));
+        assert!(read("playbook = \"a.kup\"\n").unwrap_err().starts_with("F, line 1: the fleet has no waves"));
     }
 }

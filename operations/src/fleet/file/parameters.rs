@@ -89,7 +89,7 @@ impl Fleet {
             if known.iter().all(|param| param.name != *name)
                 && let Some(near) = dsl::nearest(name, secrets)
             {
-                return Err(wrong("there is no such parameter").hint(format!("did you mean `{near}`?")));
+                return Err(wrong("unknown parameter").hint(format!("did you mean `{near}`?")));
             }
         }
         Ok(self)

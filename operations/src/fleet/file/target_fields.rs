@@ -13,26 +13,27 @@ impl File {
     /// Returns the target of the fleet with this name, if the file has one.
     pub(super) fn target(&self, fleet: &str) -> Result<Option<Target>, Mistake> {
         let Some(wanted) = &self.target else {
-            let hint = "write above the waves, instead of `set.target`: `target = \"v1.36\"`";
+            let hint = "add `target = \"v1.36\"` above the waves, instead of `set.target`";
             let needs = |(field, at)| mistake(at, format!("{field} needs a `target`"), hint);
             return self.fields_of_target().next().map_or(Ok(None), needs);
         };
         if self.jobs.is_some() {
-            let hint = "remove `jobs`, and let a CronJob call `kup fleet apply`: see `kup doc fleets`";
+            let hint = "remove `jobs`, and run `kup fleet apply` from a CronJob; see `kup doc fleets`";
             let message = "a fleet with a `target` cannot have `jobs`".to_string();
             return mistake(wanted.span().start, message, hint);
         }
         if let Some(name) =
             self.set.keys().find(|name| ["target", "window"].contains(&name.get_ref().as_str()))
         {
-            let hint = format!("remove it, and write `{name}` without `set.` above the waves");
+            let hint = format!("replace it with `{name}`, without `set.`, above the waves");
             let message = format!("a fleet with a `target` cannot have `set.{name}`");
             return mistake(name.span().start, message, hint);
         }
         let mut clusters = self.wave.iter().flat_map(|wave| &wave.clusters);
         if let Some(name) = clusters.find(|name| fleet.len() + name.get_ref().len() > MAX_NAMES_WITH_TARGET) {
-            let hint =
-                format!("with a `target`, both names together have at most {MAX_NAMES_WITH_TARGET} letters");
+            let hint = format!(
+                "with a `target`, the two names are limited to {MAX_NAMES_WITH_TARGET} characters in total"
+            );
             return mistake(name.span().start, format!("`{name}` is too long for the fleet `{fleet}`"), hint);
         }
         Ok(Some(Target {

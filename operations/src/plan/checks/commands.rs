@@ -30,17 +30,18 @@ pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
         };
 
         if let Err(why) = shell::check(&line) {
-            found.push(warning(format!("the shell cannot parse `{name}` with its node, `{line}`: {why}")));
+            found.push(warning(format!("the shell cannot parse `{name}`, which expands to `{line}`: {why}")));
             continue;
         }
         if let Some(variable) = missing_variable(&line) {
-            let text = format!("`{name}` has `${variable}`, which is not in the environment of kup");
-            found.push(warning(text).with_fix("for the node, write `${node}` or `${node.internal_ip}`"));
+            let text = format!("`{name}` uses `${variable}`, which is not set in kup's environment");
+            found
+                .push(warning(text).with_fix("to refer to the node, use `${node}` or `${node.internal_ip}`"));
         }
         if is_real && let Some(program) = missing_program(&line) {
-            let text = format!("`{name}` runs `{program}`, but this machine has no such program");
+            let text = format!("`{name}` runs `{program}`, which was not found on this machine");
             found.push(
-                warning(text).with_fix("check its path; a relative one starts in the current directory"),
+                warning(text).with_fix("check the path; relative paths start from the current directory"),
             );
         }
     }

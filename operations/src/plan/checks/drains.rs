@@ -98,7 +98,7 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reaso
         }
 
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
-        let text = format!("it cannot finish, so {result}: {text}: {}", first_of(&pods));
+        let text = format!("cannot finish, so {result}: {text}: {}", first_of(&pods));
         all.push(
             Reason::new(Topic::Pause, format!("drain of {}", node_names(&group)), text)
                 .with_fix(group.advice()),
@@ -121,19 +121,19 @@ pub(super) fn pauses(planned: &Planned) -> Vec<Reason> {
 pub(super) fn stopped_applications(planned: &Planned) -> Vec<Reason> {
     let forecast = &planned.drains;
     let fix = if forecast.replacement.is_some() {
-        "give each of them a disruption budget, or tell their owners"
+        "add a PDB for each of them, or notify their owners"
     } else {
-        "give their pods another node, and keep `health=wait`; or tell their owners"
+        "make room for their pods on another node and keep `health=wait`, or notify their owners"
     };
     let stopped =
         forecast.applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
     let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
 
     let mut all = Vec::new();
-    for (apps, verb) in [(certain, "lose"), (possible, "can lose")] {
+    for (apps, verb) in [(certain, "will lose"), (possible, "may lose")] {
         let names: Vec<String> = apps.iter().map(|app| app.application.clone()).collect();
         if !names.is_empty() {
-            let text = format!("these applications {verb} their last ready pod: {}", first_of(&names));
+            let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
             all.push(Reason::new(Topic::Outage, "drains", text).with_fix(fix));
         }
     }
@@ -158,7 +158,7 @@ pub(super) fn cordoned_nodes(planned: &Planned) -> Vec<Reason> {
     for (node, apps) in apps_of {
         let apps = first_of(&Vec::from_iter(apps));
         let text = format!(
-            "{node} was cordoned before the run and stays cordoned, so some pods do not start again: {apps}"
+            "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {apps}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
         all.push(Reason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
@@ -171,12 +171,12 @@ pub fn order_line(order: &BetterOrder) -> String {
     let BetterOrder { first, planned, then } = order;
     let numbers = [
         ("blocked drains", planned.blocked, then.blocked),
-        ("times with too few pods", planned.short, then.short),
+        ("periods with degraded workloads", planned.short, then.short),
     ];
     let better = numbers.into_iter().filter(|(_, planned, then)| then < planned);
     let better = better.map(|(what, planned, then)| format!("{then} {what} instead of {planned}"));
     let better = better.collect::<Vec<_>>().join(", ");
-    format!("the order is better with `--set early={}`: {better}", first.join(","))
+    format!("`--set early={}` gives a better node order: {better}", first.join(","))
 }
 
 /// Groups the causes of the drains with a verdict, by their text and by what to do.
@@ -205,11 +205,11 @@ fn cost(group: &Group<'_>) -> Option<String> {
     let describe = |short: &&Shortage| {
         let Shortage { application, ready, wanted, why, cordoned, .. } = short;
         let until = match (why.as_str(), cordoned.as_str()) {
-            ("", _) => "a new one has started".to_string(),
+            ("", _) => "a replacement starts".to_string(),
             (_, "") => "the node is back".to_string(),
             (_, node) => format!("you uncordon {node}"),
         };
-        format!("{application} has {ready} of {wanted} pods until {until}")
+        format!("{application} runs {ready} of {wanted} replicas until {until}")
     };
     let apps: Vec<String> = group.then.values().map(describe).collect();
     (!apps.is_empty()).then(|| first_of(&apps))
@@ -258,7 +258,7 @@ mod tests {
         for (shortages, cost) in [
             (vec![short(3, full, ""), short(1, full, "")], "1 of 4 pods until the node is back"),
             (vec![short(0, full, "w0")], "0 of 4 pods until you uncordon w0"),
-            (vec![short(0, "", "")], "0 of 4 pods until a new one has started"),
+            (vec![short(0, "", "")], "0 of 4 pods until a replacement starts"),
         ] {
             let forecast = forecast(shortages);
             let fix = format!(

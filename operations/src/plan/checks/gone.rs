@@ -21,9 +21,9 @@ pub(super) fn ready_node(planned: &Planned) -> Vec<Reason> {
             && node.ready
             && !is_drained
         {
-            let member = if node.etcd { " and its member of etcd" } else { "" };
+            let member = if node.etcd { " and its etcd member" } else { "" };
             let text = format!("{name} is Ready, but `gone=true` removes it{member} without a drain");
-            let fix = "check the name, and if this machine still works, enter the same command without `--set gone=true`";
+            let fix = "check the node name; if the machine still works, run the same command without `--set gone=true`";
             return vec![Reason::new(Topic::Other, "gone", text).with_fix(fix)];
         }
     }

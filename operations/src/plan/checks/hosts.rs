@@ -7,7 +7,7 @@ use crate::plan::reasons::{Reason, Topic};
 pub(super) fn unreachable(planned: &Planned) -> Vec<Reason> {
     let mut all = Vec::new();
     for lost in &planned.lost {
-        let text = format!("the plan does not need this node, and kup cannot reach it: {}", lost.reason);
+        let text = format!("unreachable, but the plan does not need this node: {}", lost.reason);
         all.push(Reason::new(Topic::Other, &lost.node, text));
     }
     all

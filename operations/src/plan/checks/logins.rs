@@ -8,7 +8,7 @@ use crate::plan::logins::{any_text, has_login};
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
 
-const SECRET: &str = "use the type `secret` for it, which a command reads with `stdin=`";
+const SECRET: &str = "declare it as a `secret`, and pass it to the command with `stdin=`";
 
 /// Returns a warning for each parameter with a login, a password or a token, or one for the playbook.
 pub(super) fn stored_as_plain_text(planned: &Planned) -> Vec<Reason> {
@@ -17,13 +17,13 @@ pub(super) fn stored_as_plain_text(planned: &Planned) -> Vec<Reason> {
     let mut all = Vec::new();
     for (name, value) in &plan.params {
         if is_open(value) {
-            let what = if any_text(value, has_login) { "a login" } else { "a password or a token" };
-            let text = format!("`{name}` has {what}, which a run stores as plain text");
+            let what = if any_text(value, has_login) { "credentials" } else { "a password or token" };
+            let text = format!("`{name}` contains {what}, which the run would store in plain text");
             all.push(Reason::new(Topic::Other, "login", text).with_fix(safe_way(name)));
         }
     }
     if all.is_empty() && plan.values().any(is_open) {
-        let text = "the playbook has a login or a token, which a run stores as plain text";
+        let text = "the playbook contains credentials or a token, which the run would store in plain text";
         all.push(Reason::new(Topic::Other, "login", text).with_fix(SECRET));
     }
     all
@@ -31,9 +31,9 @@ pub(super) fn stored_as_plain_text(planned: &Planned) -> Vec<Reason> {
 
 fn safe_way(param: &str) -> &'static str {
     match param {
-        "url" => "name an address that needs none",
+        "url" => "use a URL that needs no credentials",
         _ if COMMANDS.contains(&param) => {
-            "put it into the environment of kup, and write `$TOKEN` in its place"
+            "export it as an environment variable, and use `$TOKEN` in its place"
         }
         _ => SECRET,
     }

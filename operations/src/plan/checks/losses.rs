@@ -8,7 +8,7 @@ use crate::plan::planning::Planned;
 use crate::plan::reasons::{Entry, Reason, Topic};
 use crate::wording::count;
 
-const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such pods, and `job_selector` chooses them by their labels";
+const WAIT: &str = "`--set job_wait=1h` makes each drain wait for these pods to finish; `job_selector` selects them by label";
 
 /// Returns the warnings that released versions had for the losses which the user has chosen.
 pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Reason> {
@@ -33,21 +33,20 @@ pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
 fn emptydirs(losses: &[&Loss]) -> Option<Reason> {
     let fix = |finding: &str| {
         format!(
-            "check that you do not need these data, or save them before; record this with `--accept {finding} --why \"...\"`"
+            "back up the data or confirm that you do not need it, then record that with `--accept {finding} --why \"...\"`"
         )
     };
     if let [loss] = losses {
-        let text =
-            format!("loss of data: the drain of {} deletes its emptyDirs: {}", loss.nodes(), loss.details());
+        let text = format!("data loss: draining {} deletes its emptyDirs: {}", loss.nodes(), loss.details());
         let finding = format!("data-loss@{}", loss.application);
         return Some(Reason::new(Topic::DataLoss, &loss.application, text).with_fix(fix(&finding)));
     }
 
-    let mut text = "loss of data: the drains delete their emptyDirs, but no persistent volume".to_string();
+    let mut text = "data loss: drains delete their emptyDirs (PVCs are not affected)".to_string();
     match losses.iter().filter(|loss| loss.stands_out()).count() {
-        0 => text += "; all seem to have only temporary files there",
+        0 => text += "; all appear to hold only temporary files",
         some if some < losses.len() => {
-            text += &format!("; {some} may have data there, and the others temporary files")
+            text += &format!("; {some} may hold real data, the rest only temporary files")
         }
         _ => {}
     }
@@ -60,32 +59,36 @@ fn lost_work(losses: &[&Loss]) -> Option<Reason> {
         fixes.push(WAIT);
     }
     if losses.iter().any(|loss| loss.kind == LossKind::BarePod) {
-        fixes.push("create pods without a controller again after the run; record this with `--accept data-loss@NAME --why \"...\"`");
+        fixes.push("recreate pods that have no controller after the run; record that with `--accept data-loss@NAME --why \"...\"`");
     }
 
     let reason = match losses {
         [loss] if loss.kind == LossKind::BarePod => {
-            let text = format!("loss of data: a drain deletes {}", loss.details());
+            let text = format!("data loss: a drain deletes {}", loss.details());
             Reason::new(Topic::LostWork, &loss.application, text)
         }
         [loss] => {
-            let text = format!("a drain ends {}; the Job starts again, or fails for good", loss.details());
+            let text =
+                format!("a drain terminates {}; the Job restarts or fails permanently", loss.details());
             Reason::new(Topic::LostWork, &loss.application, text)
         }
-        _ => group(Topic::LostWork, losses, "the drains end work that does not come back".to_string())?,
+        _ => {
+            group(Topic::LostWork, losses, "drains terminate these pods, and their work is lost".to_string())?
+        }
     };
     Some(reason.with_fix(fixes.join("; ")))
 }
 
 fn shut_down(machines: &[&Loss]) -> Option<Reason> {
     let text =
-        "the drains shut down virtual machines that have no eviction strategy, or cannot migrate".to_string();
-    let fix = "give them `evictionStrategy: LiveMigrate`, or shut them down yourself before the run";
+        "drains shut down virtual machines that have no eviction strategy or cannot migrate".to_string();
+    let fix = "set `evictionStrategy: LiveMigrate` on them, or shut them down yourself before the run";
     Some(group(Topic::LostWork, machines, text)?.with_fix(fix))
 }
 
 fn awaited(losses: &[&Loss]) -> Option<Reason> {
-    let text = "the drains wait for the end of these pods, which the duration does not include".to_string();
+    let text =
+        "drains wait for these pods to finish; the estimated duration does not include that".to_string();
     group(Topic::Delay, losses, text)
 }
 

@@ -43,14 +43,14 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, Rea
     let danger = match answer {
         Answer::No => return None,
         Answer::Unknown => {
-            ", and kup does not know whether it interrupts a service. If it does, and they have its replicas"
+            ", and kup cannot tell whether it interrupts a service. If it does, and these nodes run all its replicas"
         }
-        Answer::Yes => ". If they have the replicas of one service",
+        Answer::Yes => ". If these nodes run all replicas of a service",
     };
     let text = format!(
-        "`{}` runs on {at_once} of {nodes} nodes at the same time{danger}, it can be down",
+        "`{}` runs on {at_once} of {nodes} nodes at the same time{danger}, that service goes down",
         step.text
     );
-    let fix = "use `batch=1`, and `wait until` it works again";
+    let fix = "use `batch=1`, and add `wait until` to wait for the service to recover";
     Some((answer, Reason::new(Topic::Other, "commands", text).with_fix(fix)))
 }

@@ -11,7 +11,7 @@ pub(super) fn tight_window(planned: &Planned) -> Vec<Reason> {
     let tight = planned.times.as_ref().and_then(|times| times.in_windows.as_ref()?.tight.as_ref());
     let Some(window) = tight else { return Vec::new() };
 
-    let text = "if steps or pods are slow, it closes before the changes are done";
+    let text = "may close before the changes finish if steps or pods are slow";
     let fix = "use a longer window or a larger `batch`, or reserve the next window too";
     vec![Reason::new(Topic::Delay, format!("window {window}"), text).with_fix(fix)]
 }
@@ -31,10 +31,12 @@ pub(super) fn small_batch(planned: &Planned) -> Vec<Reason> {
     let Some(largest) = largest.filter(|largest| *largest <= allowed as usize) else { return Vec::new() };
 
     let text = format!(
-        "the playbook allows {}, but the run pauses as soon as it has {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
+        "the playbook allows {}, but the run pauses after {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
         count(allowed as usize, "failed worker")
     );
-    let fix =
-        format!("use a `batch` of {} or more, if the applications can spare so many nodes", allowed + 1);
+    let fix = format!(
+        "use a `batch` of {} or more, if your workloads can tolerate that many nodes being down",
+        allowed + 1
+    );
     vec![Reason::new(Topic::PossiblePause, "failures", text).with_fix(fix)]
 }

@@ -36,9 +36,9 @@ pub fn in_work_tree(folder: &Path) -> Option<Reason> {
     }
 
     let text = format!(
-        "`{}` is in a Git work tree, where `git clean` or the next CI job deletes the snapshots, and a commit publishes all Secrets",
+        "`{}` is in a Git work tree, where `git clean` or the next CI job can delete the snapshots, and a commit would publish all Secrets",
         folder.display()
     );
-    let fix = "use a directory outside of it, such as /var/lib/kup/snapshots";
+    let fix = "use a directory outside it, such as /var/lib/kup/snapshots";
     Some(Reason::new(Topic::Other, "snapshots", text).with_fix(fix))
 }

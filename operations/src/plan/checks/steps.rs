@@ -30,7 +30,7 @@ pub(super) fn failing_now(planned: &Planned) -> Vec<Reason> {
     let mut all = Vec::new();
     for failed in &planned.fails_now {
         let mut warning = of_failure(Topic::FailsNow, &planned.plan, failed);
-        warning.text += "; the run repeats this check";
+        warning.text += "; checked again during the run";
         all.push(warning);
     }
     all
@@ -78,5 +78,5 @@ fn of_failure(topic: Topic, plan: &Plan, (id, failure): &(StepId, Failure)) -> R
 }
 
 fn of_law(broken: &Violation) -> Reason {
-    Reason::new(Topic::Law, format!("law {}", broken.law.name()), &broken.text)
+    Reason::new(Topic::Law, format!("safety rule {}", broken.law.name()), &broken.text)
 }

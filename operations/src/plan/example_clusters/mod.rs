@@ -138,8 +138,7 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
 
             // Only the first cluster that shows a mistake reports it.
             if !found.iter().any(|known| (known.code, known.span) == (broken.code, broken.span)) {
-                let named_nodes =
-                    if has_named_nodes { ", and the nodes that the playbook names" } else { "" };
+                let named_nodes = if has_named_nodes { ", plus the nodes named in the playbook" } else { "" };
                 if !OUTAGE_LAWS.contains(&violation.law) {
                     broken.hints.extend(assumption(&plan, &versions));
                 }

@@ -107,15 +107,18 @@ impl Reviewed {
         // 0 means that the review had no upper limit.
         let limit = self.minutes.saturating_mul(MINUTE);
         if let Some(times) = planned.times.as_ref().filter(|times| limit > 0 && times.whole.time > limit) {
-            worse.push(format!("the run takes {}, and not at most {}", times.whole.text(), rounded(limit)));
+            worse.push(format!(
+                "the run takes {}, more than the reviewed limit of {}",
+                times.whole.text(),
+                rounded(limit)
+            ));
         }
         if worse.is_empty() {
             return Ok(());
         }
 
-        let message = format!("the forecast is worse than the reviewed one: {}", worse.join("; "));
-        let hint =
-            format!("nothing was changed; remove the cause, or review the plan again: `{plan_command}`");
+        let message = format!("the forecast is worse than when the plan was reviewed: {}", worse.join("; "));
+        let hint = format!("nothing was changed; fix the cause, or review the plan again: `{plan_command}`");
         Err(Error::new(Exit::Blocked, message).hint(hint))
     }
 
@@ -144,9 +147,8 @@ impl Reviewed {
         // The checksum shows whether an unnamed risk is new, but not always which one.
         match self.others.as_ref().and_then(|sum| sum.new_among(&unnamed)) {
             Some(new) if new.is_empty() => {
-                worse.push(
-                    "it has an outage, a pause or a loss of data that the review did not have".to_string(),
-                );
+                worse
+                    .push("it includes an outage, pause or data loss that was not in the review".to_string());
             }
             Some(new) if new.len() == 1 => worse.push(texts(&new)),
             Some(new) => worse.push(format!("one of these is new: {}", texts(&new))),
@@ -189,7 +191,7 @@ impl FromStr for Reviewed {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Reviewed, Self::Err> {
-        parse(text).ok_or("copy the whole value from the command that `kup plan` or the change request shows")
+        parse(text).ok_or("copy the full value from the command in `kup plan` or the change request")
     }
 }
 

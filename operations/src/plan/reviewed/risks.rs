@@ -77,7 +77,7 @@ impl Risk {
         let Impact { application, before, lowest, at_worst, ms, .. } = impact;
         if *lowest == 0 {
             let kind = if *before == 1 { Kind::OnlyPod } else { Kind::AllPods };
-            let text = format!("{application} has no ready pod for {}", about(*ms));
+            let text = format!("{application} has no ready pods for {}", about(*ms));
             let risk = Risk::new(kind, application, ms.div_ceil(MINUTE), text);
             // Chance decides how often a pod moves.
             return Some(Risk { allowed: 2 * risk.size, ..risk });
@@ -86,7 +86,7 @@ impl Risk {
         // A review covers bad luck. But bad luck alone refuses no run, because it changes with each scaling.
         let allowed = lost_share(*before, *at_worst);
         let size = if *at_worst == 0 { allowed } else { lost_share(*before, *lowest) };
-        let text = format!("{application} can have only {at_worst} of {before} ready pods");
+        let text = format!("{application} may drop to {at_worst} of {before} ready replicas");
         (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, application, size, text) })
     }
 

@@ -64,7 +64,7 @@ pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
         nodes.insert(node.metadata.name.clone().unwrap_or_default(), node);
     })
     .await?;
-    each_object("list the disruption budgets", kube, |budget| budgets.push(budget)).await?;
+    each_object("list the PDBs", kube, |budget| budgets.push(budget)).await?;
     let volumes = match Volumes::read(kube).await {
         Err(failure) if failure.class == Class::Final => {
             differences.add("the copy has no local volumes", failure.message);

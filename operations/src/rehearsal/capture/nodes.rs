@@ -61,7 +61,7 @@ pub(crate) fn shape(
     etcd_servers: usize,
     differences: &mut Differences,
 ) -> Result<Shape, Failure> {
-    let unknown = || Failure::last("the API does not report its version");
+    let unknown = || Failure::last("the API server does not report its version");
     let version = inventory.version.as_ref().ok_or_else(unknown)?;
     let mut nodes: Vec<&Node> = inventory.nodes.values().collect();
     nodes.sort_by_key(|node| (node.name.len(), &node.name));
@@ -111,20 +111,20 @@ pub(crate) fn shape(
 fn note_differences(nodes: &[&Node], is_managed: bool, differences: &mut Differences) {
     for node in nodes {
         if node.unschedulable {
-            differences.add("these nodes are cordoned, and schedulable in the copy", &node.name);
+            differences.add("these nodes are cordoned, but schedulable in the copy", &node.name);
         }
         if node.outside_cluster {
             differences.add(
-                "the API only shows the addresses of these control plane hosts, so their names are made up",
+                "the API shows only IP addresses for these control plane hosts, so the copy uses placeholder names",
                 &node.name,
             );
             continue;
         }
         if !node.ready {
-            differences.add("these nodes are not ready, and healthy in the copy", &node.name);
+            differences.add("these nodes are NotReady, but healthy in the copy", &node.name);
         }
         if !is_managed && !node.windows && package_manager(&node.os).is_none() {
-            differences.add("these nodes have an unknown package manager, and apt in the copy", &node.name);
+            differences.add("these nodes have an unknown package manager, so the copy uses apt", &node.name);
         }
     }
 }
@@ -146,10 +146,8 @@ fn provider(version: &Version, workers: &[&Node]) -> Result<Provider, Failure> {
         vendor if vendor.starts_with("-eks") => Ok(Provider::Eks),
         vendor if vendor.starts_with("-gke") => Ok(Provider::Gke),
         _ if has("kubernetes.azure.com/cluster") => Ok(Provider::Aks),
-        _ => Err(Failure::last(
-            "no node of this cluster runs an apiserver, and kup does not know the provider",
-        )
-        .with_hint("kup can copy clusters of EKS, GKE and AKS, and those with their own control plane")),
+        _ => Err(Failure::last("no node runs an API server, and kup does not recognize the provider")
+            .with_hint("kup can capture EKS, GKE, AKS and self-managed clusters")),
     }
 }
 
@@ -216,7 +214,7 @@ fn pools(
         // Nodes of one pool can be different, for example in the middle of an upgrade.
         let namesakes = pools.iter().filter(|pool| pool.name.starts_with(&kind.name)).count();
         if namesakes > 0 {
-            differences.add("the nodes of these pools are not alike, so the copy has more pools", &kind.name);
+            differences.add("the nodes in these pools differ, so the copy splits the pools", &kind.name);
         }
         let name = if namesakes == 0 { kind.name } else { format!("{}-{}-", kind.name, namesakes + 1) };
 
@@ -244,7 +242,7 @@ fn pools(
 
         for key in nodes.iter().flat_map(|node| node.labels.keys()) {
             if !is_automatic(key) && !pool.labels.contains_key(key) {
-                differences.add("these labels differ within a pool, so the copy does not have them", key);
+                differences.add("these labels differ within a pool, so the copy omits them", key);
             }
         }
         pools.push(pool);

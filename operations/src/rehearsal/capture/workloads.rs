@@ -121,7 +121,7 @@ impl Pods {
             match pods.iter().map(name).collect() {
                 Some(selected) => shape.budgets.extend(copy_budget(budget, selected)),
                 None => differences.add(
-                    "these budgets select some pods of a workload, or system pods, so the copy does not have them",
+                    "these PDBs select system pods or only part of a workload, so the copy omits them",
                     format!("{}/{}", budget.namespace().unwrap_or_default(), budget.name_any()),
                 ),
             }
@@ -149,8 +149,7 @@ impl Pods {
 
             let mut pools = pools(&pool_nodes, nodes, kind, group);
             if pools.is_empty() && !shape.pools.is_empty() {
-                differences
-                    .add("no worker can run these pods, so the copy does not have them", full_name(key));
+                differences.add("no worker can run these pods, so the copy omits them", full_name(key));
                 continue;
             }
             // Without a list, the pods can use all pools without taints.
@@ -205,12 +204,12 @@ fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
         "StatefulSet" => WorkloadKind::StatefulSet,
         "DaemonSet" => WorkloadKind::DaemonSet,
         "Job" => {
-            differences.add("the copy has no Jobs", owner.application());
+            differences.add("the copy omits Jobs", owner.application());
             return None;
         }
         _ => {
             let name = format!("{} ({})", owner.application(), owner.kind);
-            differences.add("these pods belong to an operator, and to a StatefulSet in the copy", name);
+            differences.add("these pods are managed by an operator, but by a StatefulSet in the copy", name);
             WorkloadKind::StatefulSet
         }
     };
@@ -309,14 +308,14 @@ fn note_differences(key: &Key, pod: &Pod, has_local_volumes: bool, differences: 
     if !has_local_volumes
         && volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
     {
-        let difference = "the copy has only local volumes, so these pods can start on any node, and at once";
+        let difference = "only local volumes are simulated, so these pods can start immediately on any node";
         differences.add(difference, full_name(key));
     }
     let mut spread = spec.topology_spread_constraints.iter().flatten();
     if spread.any(|rule| rule.when_unsatisfiable == "DoNotSchedule")
         || rejected_topologies(pod).any(|topology| topology != HOSTNAME)
     {
-        differences.add("the copy does not spread these pods over zones or nodes", full_name(key));
+        differences.add("the copy does not spread these pods across zones or nodes", full_name(key));
     }
 }
 

@@ -96,27 +96,27 @@ impl Witness {
 /// Returns what usually helps against a broken law.
 fn fix(law: Law, is_undo: bool) -> String {
     let change = match law {
-        Law::DrainFirst if is_undo => "let the rollback drain the node first: `uncordon { undo { drain } }`",
+        Law::DrainFirst if is_undo => "make the rollback drain the node first: `uncordon { undo { drain } }`",
         Law::DrainFirst => {
-            "write `drain` before this step and `uncordon` after the node is back, for example after `reboot`. If your own \
-             command drains the node, put it into a task with `ensures drained(node)`"
+            "add `drain` before this step and `uncordon` after the node is back, for example after `reboot`. If your own \
+             command drains the node, wrap it in a task with `ensures drained(node)`"
         }
         Law::OneControlPlaneAtATime if is_undo => "end the `undo` block with `wait healthy control_plane`",
         Law::OneControlPlaneAtATime => {
-            "start again what this step stops, and write `wait healthy control_plane` before the next node"
+            "restart what this step stops, and add `wait healthy control_plane` before the next node"
         }
         Law::NoSkew | Law::ControlPlaneFirst => {
-            "upgrade all API servers first. If your own command does this, put it into a task with `ensures apiserver(node)`"
+            "upgrade all API servers first. If your own command does this, wrap it in a task with `ensures apiserver(node)`"
         }
-        Law::OneMinorAtATime => "upgrade to each minor version on the way",
+        Law::OneMinorAtATime => "upgrade one minor version at a time",
         Law::SnapshotFirst => {
-            "write `etcd snapshot into=\"./snapshots\"` in an earlier stage. If your own command saves etcd, put it into a task \
+            "add `etcd snapshot into=\"./snapshots\"` to an earlier stage. If your own command takes the snapshot, wrap it in a task \
              with `ensures snapshot(cluster)`"
         }
         Law::Budget | Law::UndoOrSaySo | Law::NeedsFirst => {
-            "use a smaller `batch`, and bring each node back into service before the next one. `uncordon` does not remove a \
-             cordon of your own command: use `kubectl uncordon` for it"
+            "use a smaller `batch`, and return each node to service before the next one. `uncordon` does not remove a \
+             cordon set by your own command; use `kubectl uncordon` for that"
         }
     };
-    format!("{change}; if this is safe, write `allow {} \"reason\"`", law.name())
+    format!("{change}; if this is safe, add `allow {} \"reason\"`", law.name())
 }

@@ -20,13 +20,13 @@ use crate::files::loader;
 use crate::files::paths::folder_of;
 use crate::{Error, Result};
 
-const SEE_EXAMPLE: &str = "`kup doc monitoring` has an example";
+const SEE_EXAMPLE: &str = "see `kup doc monitoring` for an example";
 
 /// The file that switches the silences and messages off.
 const NO_FILE: &str = "/dev/null";
 
 /// A hint for a run that continues on another machine, or in another shell.
-const HOW_TO_SWITCH_OFF: &str = "to continue without silences and messages, add `--notify /dev/null`";
+const HOW_TO_SWITCH_OFF: &str = "to continue without silences and notifications, add `--notify /dev/null`";
 
 /// The content of the file, with the content of its secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Notify {
                 return Ok(text);
             }
             // A secret is written as in a values file.
-            let neither = format!("`{name}` is neither a text nor a place such as `{{ env = \"NAME\" }}`");
+            let neither = format!("`{name}` must be a string or a reference such as `{{ env = \"NAME\" }}`");
             let mut secret = stdlib::hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
             if let Secret::File(file) = &mut secret {
                 *file = folder.join(&*file).to_string_lossy().into_owned();
@@ -94,10 +94,10 @@ impl Notify {
         if let Some(Entry { url, label, authorization }) = file.alertmanager {
             let label = label.unwrap_or_else(|| "node".to_string());
             if !is_url(&url) {
-                return Err(wrong("the `url` of Alertmanager looks like http://alertmanager.example:9093"));
+                return Err(wrong("the Alertmanager `url` must look like http://alertmanager.example:9093"));
             }
             if !is_label(&label) {
-                return Err(wrong(&format!("`{label}` cannot be the name of a label")));
+                return Err(wrong(&format!("`{label}` is not a valid label name")));
             }
             let authorization = match authorization {
                 Some(value) => Some(reveal("authorization", value).await?),
@@ -112,9 +112,7 @@ impl Notify {
             let is_known = secrets.is_some() || value.is_str();
             let address = reveal(&name, value).await?;
             if is_known && !is_url(&address) {
-                return Err(wrong(&format!(
-                    "the address of `{name}` does not begin with http:// or https://"
-                )));
+                return Err(wrong(&format!("the URL for `{name}` must start with http:// or https://")));
             }
             notify.owners.insert(name, address);
         }
@@ -177,7 +175,7 @@ mod tests {
     fn mistakes_are_reported() {
         for (text, why) in [
             ("[alertmanager]\nurl = \"a:9093\"", "looks like http://"),
-            ("[alertmanager]\nurl = \"http://a\"\nlabel = \"a-b\"", "`a-b` cannot be the name of a label"),
+            ("[alertmanager]\nurl = \"http://a\"\nlabel = \"a-b\"", "`a-b` is not a valid label name"),
             ("[alertmanager]\nurl = \"http://a\"\nlabels = \"a\"", "unknown field `labels`"),
             ("[owners]\nshop = \"b\"", "the address of `shop`"),
             ("[owners]\nshop = 1", "`shop` is neither a text"),

@@ -76,7 +76,7 @@ impl Owners {
         let why = match answer.status {
             200..=299 => None,
             0 => Some(answer.error),
-            status => Some(format!("the status is {status}")),
+            status => Some(format!("HTTP status {status}")),
         };
         let mut namespaces = self.namespaces();
         if let Some(why) = why {
@@ -103,7 +103,7 @@ impl Announcer for Owners {
         // Find the namespaces whose owners get their first message now.
         let settled = self.namespaces().settled.clone();
         let answer = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
-        let mut moved = match answer.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
+        let mut moved = match answer.unwrap_or_else(|_| Err(Failure::transient("the API server timed out"))) {
             Ok(moved) => moved,
             Err(failure) => {
                 return self.cx.report(Notice::OwnersNotFound { node: &node, why: &failure.message });
@@ -120,8 +120,8 @@ impl Announcer for Owners {
         let time = time.map_or(String::new(), |ms| format!(" This takes {}.", about(ms)));
         let sent = recipients.into_iter().map(|(MovedNamespace { name, pods, .. }, address)| {
             let text = format!(
-                "kup drains node {node} now, which moves {} of namespace {name} to other nodes.{time} Later, the run can \
-                 drain other nodes with pods of this namespace. Run {}: {}",
+                "kup is draining node {node}, which moves {} in namespace {name} to other nodes.{time} The run may later \
+                 drain other nodes with pods in this namespace. Run {}: {}",
                 count(*pods, "pod"),
                 self.folder.run(),
                 plan.title

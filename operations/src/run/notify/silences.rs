@@ -157,7 +157,7 @@ impl Server {
         };
         match self.send("GET", &filter, "").await? {
             Json::Array(silences) => Ok(silences.into_iter().find(is_own)),
-            _ => Err("the answer is not a list of silences; is this the URL of Alertmanager?".to_string()),
+            _ => Err("the response is not a list of silences; is this the Alertmanager URL?".to_string()),
         }
     }
 
@@ -178,7 +178,7 @@ impl Server {
             status => {
                 // The server may repeat the authorization.
                 let text: String = without_secrets(answer.body.trim()).chars().take(MAX_ERROR).collect();
-                Err(format!("the status is {status}: {text}"))
+                Err(format!("HTTP status {status}: {text}"))
             }
         }
     }

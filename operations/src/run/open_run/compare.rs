@@ -26,10 +26,10 @@ const REPEATED: &str = "repeated command";
 pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, String> {
     let args = &request.args;
     let mut changes = Changes::default();
-    let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it began")?;
+    let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it started")?;
     let texts = changed_values(saved, &playbook, request, &mut changes.notes)?;
     if texts.contains_key("target") {
-        return Err("it has another target".into());
+        return Err("it has a different target".into());
     }
     compare_playbook(saved, request)?;
 
@@ -40,21 +40,21 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
         if saved.must_have_same_files().is_err()
             || saved.plan().ids().any(|id| is_applied(id) && saved.has_changed_file(id))
         {
-            return Err(format!("`{path}` has changed since it began"));
+            return Err(format!("`{path}` has changed since it started"));
         }
     }
 
     if !args.only.is_empty()
         && BTreeSet::from_iter(&args.only) != BTreeSet::from_iter(&saved.stored.inventory.only)
     {
-        return Err("it has other nodes".into());
+        return Err("it covers different nodes".into());
     }
     if let Some(first) = load_run_options(&saved.folder) {
         if (args.ssh.is_some() && args.ssh != first.ssh) || has_other_hosts(&saved.folder, &first, args) {
-            return Err("it has other hosts".into());
+            return Err("it uses different hosts".into());
         }
         if args.approval_codes && !first.approval_codes {
-            return Err("it has no approval codes".into());
+            return Err("it was started without approval codes".into());
         }
     }
 
@@ -83,7 +83,7 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
         Err(Refusal::NoEffect) if are_settings => {
             changes.notes.push(format!("no remaining step uses `{names}`"))
         }
-        Err(Refusal::NoEffect) => return Err(format!("it has another value for `{names}`")),
+        Err(Refusal::NoEffect) => return Err(format!("it has a different value for `{names}`")),
         Err(Refusal::OtherPlan(reason)) => return Err(format!("`{names}` needs a new plan: {reason}")),
         Err(Refusal::Params(wrong)) => return Err(wrong[0].message.clone()),
     }
@@ -100,14 +100,14 @@ fn compare_playbook(saved: &RunRecord, request: &RunRequest) -> Result<(), Strin
             load_run_options(&saved.folder).is_some_and(|first| first.with.len() == request.args.with.len());
         let is_same = request.program.title == saved.plan().title
             && own_digest(&request.sources) == saved.stored.playbook_digest;
-        return if is_same && has_extensions { Ok(()) } else { Err("it has another playbook".into()) };
+        return if is_same && has_extensions { Ok(()) } else { Err("it uses a different playbook".into()) };
     };
 
     if shipped::text(&now.root) != shipped::text(&before.root) {
-        return Err("it has another playbook".into());
+        return Err("it uses a different playbook".into());
     }
     if now.texts.get(&now.root) != before.texts.get(&before.root) {
-        return Err(format!("its playbook `{}` has changed since it began", now.root));
+        return Err(format!("its playbook `{}` has changed since it started", now.root));
     }
     for name in &now.extensions {
         if !is_extension_file(name.as_ref()) && !before.extensions.contains(name) {
@@ -116,7 +116,7 @@ fn compare_playbook(saved: &RunRecord, request: &RunRequest) -> Result<(), Strin
     }
     for (path, text) in &now.texts {
         if !before.texts.values().any(|known| known == text) {
-            return Err(format!("`{path}` is new or has changed since it began"));
+            return Err(format!("`{path}` is new or has changed since it started"));
         }
     }
     Ok(())
@@ -150,7 +150,7 @@ fn changed_values(
                 None => saved.plan().params.get(&name).filter(|_| !is_default).cloned(),
             };
             if value != current && last.as_ref() == Some(value) {
-                notes.push(format!("`{name}` stays {current}, because `kup resume --set` has changed it"));
+                notes.push(format!("`{name}` stays {current}, because `kup resume --set` changed it"));
                 continue;
             }
         }
@@ -158,7 +158,7 @@ fn changed_values(
         let text = match (given.written, value) {
             (RawValue::Text(text), _) => text,
             (_, Some(value)) => value.to_string(),
-            (_, None) => return Err(format!("it has another value for `{name}`")),
+            (_, None) => return Err(format!("it has a different value for `{name}`")),
         };
         texts.insert(name, text);
     }

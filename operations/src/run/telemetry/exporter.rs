@@ -105,9 +105,9 @@ impl Exporter {
             lost.push(format!("{} of {count} spans", count - sent.spans));
         }
         if sent.lacks_metrics || (has_metrics && is_late) {
-            lost.push("the last metrics".to_string());
+            lost.push("the final metrics".to_string());
         }
-        let why = if sent.why.is_empty() { "the server is too slow" } else { &sent.why };
+        let why = if sent.why.is_empty() { "the server timed out" } else { &sent.why };
         (!lost.is_empty()).then(|| format!("{} were not sent to {servers}: {why}", lost.join(" and ")))
     }
 }
@@ -190,14 +190,14 @@ impl Worker {
                     let refused = number(&partial[counter]);
                     if refused > 0 {
                         let message = partial["errorMessage"].as_str().filter(|message| !message.is_empty());
-                        *why = message.unwrap_or("the server has refused some of them").to_string();
+                        *why = message.unwrap_or("the server rejected some of them").to_string();
                     }
                     return Some(refused);
                 }
                 // The server has not answered.
                 0 => *why = answer.error,
                 status => {
-                    *why = format!("the status is {status}");
+                    *why = format!("HTTP status {status}");
                     // Only these statuses are temporary.
                     if !matches!(status, 429 | 502 | 503 | 504) {
                         return None;

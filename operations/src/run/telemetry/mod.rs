@@ -132,7 +132,7 @@ fn parent(folder: &RunDir, is_new: bool) -> Option<TraceParent> {
     let text = variable("TRACEPARENT")?;
     let parent = TraceParent::parse(&text)?;
     if let Err(error) = fs::write(&path, text) {
-        tracing::warn!(path = %path.display(), %error, "a resumed run will have another trace");
+        tracing::warn!(path = %path.display(), %error, "a resumed run will use a different trace");
     }
     Some(parent)
 }

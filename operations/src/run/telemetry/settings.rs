@@ -74,14 +74,14 @@ fn endpoint(
     };
 
     if option("PROTOCOL").is_some_and(|protocol| protocol.trim() == "grpc") {
-        let why = "kup sends JSON over HTTP and not gRPC; set OTEL_EXPORTER_OTLP_PROTOCOL=http/json, and the \
-                   endpoint for HTTP, which usually has the port 4318";
+        let why = "kup sends JSON over HTTP, not gRPC; set OTEL_EXPORTER_OTLP_PROTOCOL=http/json and use the \
+                   HTTP endpoint, usually on port 4318";
         return Err(why.to_string());
     }
     if !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         // The message does not quote the endpoint, because it can contain a password.
         return Err(format!(
-            "the endpoint for {} does not begin with http:// or https://; it looks like http://collector.example:4318",
+            "the endpoint for {} must start with http:// or https://, for example http://collector.example:4318",
             signal.to_lowercase()
         ));
     }
