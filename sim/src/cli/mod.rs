@@ -34,7 +34,7 @@ pub(crate) fn error(message: impl Display) -> Output {
 
 /// Returns an error for arguments that the simulator does not support. An error is better than a wrong answer.
 pub(crate) fn unsupported(program: &str, args: &[&str]) -> Output {
-    failure(64, format!("{program}: the simulation does not know `{}`\n", args.join(" ")))
+    failure(64, format!("{program}: the simulator does not support `{}`\n", args.join(" ")))
 }
 
 /// Returns a result with texts on both streams.

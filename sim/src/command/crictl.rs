@@ -92,7 +92,7 @@ fn inspect_image(process: &Process, image: &str) -> Output {
 pub(super) async fn pull_all(process: &Process, images: &[&str]) -> ToolResult {
     let mut stdout = String::new();
     for image in images {
-        process.print(&mut stdout, &format!("pulls {image}"));
+        process.print(&mut stdout, &format!("pulling {image}"));
         let output = pull(process, image).await.map_err(|error| exit(error.code, &stdout, error.stderr))?;
         process.print(&mut stdout, output.stdout.trim_end());
     }

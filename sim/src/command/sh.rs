@@ -189,7 +189,7 @@ fn no_answer(text: &str) -> Output {
     let line = if text.contains(['\n', '\'']) { "LINE" } else { text };
     failure(
         1,
-        format!("the simulator does not know this command; give its output with --answer '{line}=TEXT'\n"),
+        format!("the simulator does not know this command; set its output with --answer '{line}=TEXT'\n"),
     )
 }
 

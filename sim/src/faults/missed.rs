@@ -22,7 +22,9 @@ pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<S
         } else if world.crashes_at_first_change {
             format!(": kup ran no command that changes {name}")
         } else {
-            format!(": this seed chose no change of {name}; with seed 0, kup crashes at the first one")
+            format!(
+                ": this seed picked none of the changes on {name}; with seed 0, kup crashes at the first one"
+            )
         };
         missed.push(format!("fault {fault} did not occur{why}"));
     }

@@ -100,7 +100,9 @@ fn upgrade(world: &mut World, managed: &Managed, cluster: &str, args: &[&str]) -
     let soak = match soak {
         "" => Duration::ZERO,
         "7d" if pool.is_empty() && minor(to) == now + 1 => Duration::from_secs(7 * 24 * 3600),
-        other => return refuse(&format!("the simulation has no soak of `{other}` for this upgrade")),
+        other => {
+            return refuse(&format!("the simulator does not support a soak of `{other}` for this upgrade"));
+        }
     };
     if let Some(begun) = start_operation(world, pool, to, "") {
         begun.soak = soak;

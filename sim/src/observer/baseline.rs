@@ -121,7 +121,7 @@ impl Baseline {
         for (resource, namespace, name, before) in data {
             let object = world.store.get(resource, namespace, name);
             let what = match object {
-                None => "does not exist any more",
+                None => "no longer exists",
                 Some(object) if uid(resource, object) != *before => "was replaced by an empty one",
                 Some(_) => continue,
             };
@@ -145,8 +145,8 @@ fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<Str
     differs(Mistake::LeftTainted, "has the new taint", &now.taints, &before.taints);
     // A host that is down cannot be repaired.
     if node.up {
-        differs(Mistake::LeftUnheld, "does not hold any more:", &before.held, &now.held);
-        differs(Mistake::LeftHeld, "holds, and did not before:", &now.held, &before.held);
+        differs(Mistake::LeftUnheld, "has lost package holds:", &before.held, &now.held);
+        differs(Mistake::LeftHeld, "has new package holds:", &now.held, &before.held);
     }
     if now.is_cordoned && !before.is_cordoned {
         found.push(Mistake::LeftCordoned.line(format!("{name} is still cordoned")));
@@ -156,11 +156,11 @@ fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<Str
         return;
     }
     if before.is_cordoned && !now.is_cordoned {
-        let reason = format!("{name} was cordoned before the run, and is not any more");
+        let reason = format!("{name} was cordoned before the run, but no longer is");
         found.push(Mistake::LeftUncordoned.line(reason));
     }
     if before.has_etcd && !now.has_etcd {
-        found.push(Mistake::LostData.line(format!("{name} has no data of etcd any more")));
+        found.push(Mistake::LostData.line(format!("{name} has lost its etcd data")));
     }
     let lost = before.files.difference(&now.files);
     found.extend(lost.map(|path| Mistake::LostData.line(format!("{name} has lost {path}"))));
@@ -173,7 +173,7 @@ fn repeated(node: &Node) -> Option<String> {
     for command in node.transcript.iter().filter(|command| command.code == Some(0)) {
         let Some(upgrade) = upgrade_in(&command.line) else { continue };
         if !seen.insert(upgrade.clone()) && !command.has_upgraded_proxy {
-            return Some(Mistake::DoneTwice.line(format!("{} has run `{upgrade}` twice", node.name)));
+            return Some(Mistake::DoneTwice.line(format!("{} ran `{upgrade}` twice", node.name)));
         }
     }
     None
@@ -238,14 +238,14 @@ mod tests {
                 world.store.insert("namespaces", again);
             }
             let expected = [
-                "lost-data: cp1 has no data of etcd any more",
+                "lost-data: cp1 has lost its etcd data",
                 "lost-data: cp1 has lost /etc/kubernetes/admin.conf",
                 "left-cordoned: w1 is still cordoned",
                 "left-tainted: w2 has the new taint kup.dev/later=:PreferNoSchedule",
-                "left-unheld: w2 does not hold any more: kubelet",
-                "left-held: w2 holds, and did not before: libssl3",
-                "left-uncordoned: w3 was cordoned before the run, and is not any more",
-                "lost-data: configmaps kube-system/coredns does not exist any more",
+                "left-unheld: w2 has lost package holds: kubelet",
+                "left-held: w2 has new package holds: libssl3",
+                "left-uncordoned: w3 was cordoned before the run, but no longer is",
+                "lost-data: configmaps kube-system/coredns no longer exists",
                 "lost-data: namespaces shop was replaced by an empty one",
             ];
             assert_eq!(baseline.mistakes(&cluster), expected);

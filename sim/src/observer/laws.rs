@@ -287,7 +287,7 @@ impl Findings {
         for server in servers {
             if version > *server || version + skew < *server {
                 let reason =
-                    format!("{component} v1.{version} on {} uses an API server v1.{server}", node.name);
+                    format!("{component} v1.{version} on {} uses an API server on v1.{server}", node.name);
                 self.breaks(Law::NoSkew, if version > *server { &node.name } else { "" }, reason);
             }
         }
@@ -327,11 +327,15 @@ impl Findings {
         let was_silent = last.silent_at.is_some_and(|at| self.now <= at + Duration::from_secs(2));
         let is_repair = (was_silent || is_silent(world, &node.name)) && world.is_cordoned(&node.name);
         if has_new_kubelet && !is_repair {
-            let reason = format!("{} got a new kubelet and was not drained", node.name);
+            let reason = format!("{} got a new kubelet without being drained", node.name);
             self.breaks(Law::DrainFirst, &node.name, reason);
         }
         if has_rebooted && !self.lost.contains(&node.name) {
-            self.breaks(Law::DrainFirst, &node.name, format!("{} went down and was not drained", node.name));
+            self.breaks(
+                Law::DrainFirst,
+                &node.name,
+                format!("{} went down without being drained", node.name),
+            );
         }
     }
 
@@ -345,7 +349,8 @@ impl Findings {
         let is_rancher = world.shape.distribution().is_rancher();
         let is_foreign = world.managed.is_some() || (is_rancher && world.shape.external_etcd().is_some());
         if world.snapshots.is_empty() && !world.has_own_snapshot && !is_foreign {
-            let reason = format!("{} got an API server v1.{new}, and etcd was not saved before", node.name);
+            let reason =
+                format!("the API server on {} moved to v1.{new} without an etcd snapshot", node.name);
             self.breaks(Law::SnapshotFirst, &node.name, reason);
         }
     }
@@ -427,7 +432,8 @@ impl Findings {
                 world.store.list_in("pods", object::namespace(budget)).any(|pod| is_marked(pod));
         }
         if healthy < desired && self.lost.is_empty() && !self.has_lost_pods && !world.has_own_drains {
-            let reason = format!("{} needs {desired} healthy pods and has {healthy}", object::name(budget));
+            let reason =
+                format!("PDB {} needs {desired} healthy pods, but has {healthy}", object::name(budget));
             self.breaks(Law::Budget, "", reason);
         }
     }

@@ -44,7 +44,7 @@ impl Components {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(
     untagged,
-    expecting = "`etcd` is \"stacked\", \"service\", or a table such as `{ hosts = 3, packages = \"dnf\" }`"
+    expecting = "`etcd` must be \"stacked\", \"service\", or a table such as `{ hosts = 3, packages = \"dnf\" }`"
 )]
 pub enum EtcdPlace {
     /// On each control plane node.

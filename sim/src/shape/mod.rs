@@ -306,7 +306,9 @@ impl Shape {
             let hosts = names.split(',').map(|name| name.trim().to_string()).collect();
             return Shape { hosts, ..Shape::default() }.validated();
         }
-        let wrong = || ShapeError(format!("`{text}` is not a cluster: write it like `3+5@v1.33.4`"));
+        let wrong = || {
+            ShapeError(format!("`{text}` is not a valid cluster spec; expected a value like `3+5@v1.33.4`"))
+        };
         let (nodes, version) = text.split_once('@').ok_or_else(wrong)?;
         let (control_plane, workers) = nodes.split_once('+').unwrap_or((nodes, "0"));
         let workers = workers.parse().map_err(|_| wrong())?;

@@ -36,7 +36,7 @@ pub(crate) fn parse(shape: &Shape) -> Result<Vec<Value>, ShapeError> {
             }
         }
         if one["apiVersion"] == "v1" && one["kind"] == "Node" && !shape.has_node(name) {
-            return invalid(format!("`objects`: there is no node `{name}`; add it to a `[[pool]]`"));
+            return invalid(format!("`objects`: unknown node `{name}`; add it to a `[[pool]]`"));
         }
     }
     Ok(objects)

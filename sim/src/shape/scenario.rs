@@ -104,23 +104,23 @@ pub(super) fn check(shape: &mut Shape) -> Result<(), ShapeError> {
     let answers = shape.answers.iter().filter_map(|answer| answer.node.as_ref());
     let leaves = shape.leaves.iter().map(|leave| &leave.node);
     if let Some(name) = answers.filter(|name| *name != LOCAL).chain(leaves).find(|name| !exists(name)) {
-        return invalid(format!("there is no node `{name}`"));
+        return invalid(format!("unknown node `{name}`"));
     }
     for join in &shape.joins {
         let name = &join.node;
         let require = |is_true: bool, why: &str| {
             if is_true { Ok(()) } else { invalid(format!("`{}` cannot join: {why}", name.escape_debug())) }
         };
-        require(is_node_name(name), "write lowercase letters, digits, `-` and `.`")?;
-        require(join.pool.is_some() || is_pool_name(join.pool()), "name its `pool`")?;
+        require(is_node_name(name), "use lowercase letters, digits, `-` and `.`")?;
+        require(join.pool.is_some() || is_pool_name(join.pool()), "set its `pool`")?;
         require(join.pool() != "cp", "a control plane node joins with `kubeadm join`")?;
         let is_version = join.version.as_ref().is_none_or(|version| minor(version).is_some());
         require(is_version, "its version must look like `v1.33.4`")?;
         let has_left = shape.leaves.iter().any(|leave| leave.node == *name && leave.after < join.after);
         let is_free = has_left || !shape.has_node(name);
-        require(is_free, "a node with this name exists, and does not leave before")?;
+        require(is_free, "a node with this name already exists and does not leave first")?;
         let keeps_pool = shape.first_pool_of(name).is_none_or(|(pool, _)| pool.name == join.pool());
-        require(keeps_pool, "a node that returns stays in its pool")?;
+        require(keeps_pool, "a node must rejoin its original pool")?;
     }
     for join in shape.joins.clone() {
         if shape.pools.iter().all(|pool| pool.name != join.pool()) {

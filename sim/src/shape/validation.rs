@@ -23,7 +23,7 @@ impl Shape {
     /// Checks all versions, and gives them the spelling of Kubernetes.
     fn read_versions(&mut self) -> Result<(), ShapeError> {
         if self.version.is_empty() {
-            return invalid("a cluster needs a version: write it like `version = \"v1.33.4\"`");
+            return invalid("a cluster needs a version, such as `version = \"v1.33.4\"`");
         }
         let pools = self.pools.iter_mut().filter_map(|pool| pool.version.as_mut());
         let others = pools.chain(&mut self.upgraded_from).chain(&mut self.downloaded);
@@ -32,13 +32,15 @@ impl Shape {
                 *text = version.to_string();
             }
             if minor(text).is_none() {
-                return invalid(format!("`{text}` is not a version: write it like `v1.33.4`"));
+                return invalid(format!("`{text}` is not a valid version; expected a value like `v1.33.4`"));
             }
         }
         if let Some(text) = &self.containerd
             && (text.split('.').count() != 3 || text.split('.').any(|number| number.parse::<u32>().is_err()))
         {
-            return invalid(format!("`{text}` is not a release of containerd: write it like `1.7.27`"));
+            return invalid(format!(
+                "`{text}` is not a valid containerd version; expected a value like `1.7.27`"
+            ));
         }
         if let EtcdPlace::Hosts(etcd) = &mut self.etcd
             && let Some(text) = &mut etcd.version
@@ -58,16 +60,18 @@ impl Shape {
         }
         let is_kubeadm = self.distribution() == Distribution::Kubeadm && !is_managed;
         let has_windows = self.pools.iter().any(|pool| pool.os == System::Windows);
-        require(is_kubeadm || !has_windows, "`os = \"windows\"` is simulated for workers of kubeadm only")?;
+        require(is_kubeadm || !has_windows, "`os = \"windows\"` is simulated for kubeadm workers only")?;
         if is_managed && has_nodes {
-            return invalid("the control plane of a provider has no nodes: write it like `0+3@v1.33.4-eks`");
+            return invalid(
+                "a managed cluster has no control plane nodes; use a spec like `0+3@v1.33.4-eks`",
+            );
         }
         let is_gke = self.managed == Some(Provider::Gke);
-        require(is_gke || !self.autopilot, "`autopilot` is for `managed = \"gke\"` only")?;
+        require(is_gke || !self.autopilot, "`autopilot` requires `managed = \"gke\"`")?;
         let can_have_sqlite = self.distribution() == Distribution::K3s
             && self.control_plane == 1
             && self.etcd == EtcdPlace::default();
-        require(can_have_sqlite || !self.sqlite, "`sqlite` is for k3s with one server only")?;
+        require(can_have_sqlite || !self.sqlite, "`sqlite` requires k3s with a single server")?;
         require(has_nodes || is_managed, "a cluster needs a control plane node")?;
         let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
         require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;
@@ -77,7 +81,7 @@ impl Shape {
             "`ipv6`, `api_port` and `certificates_dir` are simulated for kubeadm only",
         )?;
         match self.unlabelled.iter().find(|name| !self.is_control_plane(name)) {
-            Some(name) => invalid(format!("`unlabelled`: there is no control plane node `{name}`")),
+            Some(name) => invalid(format!("`unlabelled`: unknown control plane node `{name}`")),
             None => Ok(()),
         }
     }
@@ -86,20 +90,24 @@ impl Shape {
     fn check_pools(&self) -> Result<(), ShapeError> {
         let mut names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
         if let Some(name) = names.iter().find(|name| !is_pool_name(name)) {
-            let hint = "write lowercase letters, digits and `-`";
-            return invalid(format!("`{}` cannot be the name of a pool: {hint}", name.escape_debug()));
+            let hint = "use lowercase letters, digits and `-`";
+            return invalid(format!("`{}` is not a valid pool name: {hint}", name.escape_debug()));
         }
         // The nodes of a pool `cp` or `e` would have the names of control plane nodes or of etcd hosts.
         names.push("cp");
         if let Some(etcd) = self.external_etcd() {
             names.push("e");
-            require(etcd.hosts > 0, "an external etcd needs a host")?;
+            require(etcd.hosts > 0, "external etcd needs at least one host")?;
             if let Some(version) = etcd.version.as_ref().filter(|v| !is_etcd_version(v)) {
-                return invalid(format!("`{version}` is not a version of etcd: write it like `3.5.24`"));
+                return invalid(format!(
+                    "`{version}` is not a valid etcd version; expected a value like `3.5.24`"
+                ));
             }
         }
         if let Some(version) = self.etcd_patch.as_ref().filter(|v| !is_etcd_version(v)) {
-            return invalid(format!("`{version}` is not a version of etcd: write it like `3.6.11`"));
+            return invalid(format!(
+                "`{version}` is not a valid etcd version; expected a value like `3.6.11`"
+            ));
         }
         names.sort_unstable();
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -107,7 +115,9 @@ impl Shape {
         }
         for taint in self.pools.iter().flat_map(|p| &p.taints) {
             if !matches!(taint.rsplit_once(':'), Some((_, "NoSchedule" | "PreferNoSchedule" | "NoExecute"))) {
-                return invalid(format!("`{taint}` is not a taint: write it like `key=value:NoSchedule`"));
+                return invalid(format!(
+                    "`{taint}` is not a valid taint; expected a value like `key=value:NoSchedule`"
+                ));
             }
         }
         let pools = self.pools.iter().map(|pool| (pool.count, &*pool.nodes));
@@ -123,7 +133,7 @@ impl Shape {
             ..Shape::default()
         };
         if *self != only_hosts {
-            return invalid("`hosts` have no cluster: only `packages` and `answer` can be used with them");
+            return invalid("`hosts` can only be combined with `packages` and `answer`");
         }
         check_names("host", std::iter::once((self.hosts.len(), &*self.hosts)))
     }
@@ -138,8 +148,8 @@ fn check_names<'n>(what: &str, lists: impl Iterator<Item = (usize, &'n [String])
         }
         for name in names {
             if !is_node_name(name) {
-                let hint = "write lowercase letters, digits, `-` and `.`";
-                return invalid(format!("`{}` cannot be the name of a {what}: {hint}", name.escape_debug()));
+                let hint = "use lowercase letters, digits, `-` and `.`";
+                return invalid(format!("`{}` is not a valid {what} name: {hint}", name.escape_debug()));
             }
             if !known.insert(name) {
                 return invalid(format!("two {what}s are named `{name}`"));

@@ -84,7 +84,7 @@ pub struct Budget {
 
 /// A number of pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged, expecting = "write a number of at least 0, or a share such as \"25%\"")]
+#[serde(untagged, expecting = "expected a number of at least 0, or a percentage such as \"25%\"")]
 pub enum PodCount {
     /// The number itself.
     Number(u32),
@@ -147,13 +147,13 @@ pub(super) fn check(shape: &Shape) -> Result<(), ShapeError> {
             return invalid(format!("two workloads are named `{namespace}/{name}`"));
         }
         if *kind == WorkloadKind::Pod && *replicas != 1 {
-            let hint = "write a `[[workload]]` without `replicas` for each pod";
+            let hint = "add a `[[workload]]` without `replicas` for each pod";
             return invalid(format!("workload `{namespace}/{name}` is a single pod: {hint}"));
         }
         check_quantities(cpu.iter().chain(memory))?;
         check_local_volumes(shape, workload)?;
         if let Some(pool) = pools.iter().find(|name| shape.pools.iter().all(|pool| pool.name != **name)) {
-            return invalid(format!("workload `{namespace}/{name}`: there is no pool `{pool}`"));
+            return invalid(format!("workload `{namespace}/{name}`: unknown pool `{pool}`"));
         }
     }
     shape.budgets.iter().try_for_each(|budget| check_budget(budget, &known))
@@ -179,11 +179,11 @@ fn check_local_volumes(shape: &Shape, workload: &Workload) -> Result<(), ShapeEr
 
     for node in local_volumes {
         if !shape.has_node(node) {
-            return invalid(format!("workload `{namespace}/{name}`: there is no node `{node}`"));
+            return invalid(format!("workload `{namespace}/{name}`: unknown node `{node}`"));
         }
         if shape.workers() > 0 && shape.pool_of(node).is_none() {
             return invalid(format!(
-                "workload `{namespace}/{name}`: `{node}` is not a worker, so it takes no pods"
+                "workload `{namespace}/{name}`: `{node}` is not a worker, so it cannot run these pods"
             ));
         }
     }
@@ -195,14 +195,14 @@ fn check_budget(budget: &Budget, workloads: &BTreeSet<(&str, &str)>) -> Result<(
     let namespace = budget.namespace.as_str();
     let name = &budget.name;
     if let Some(other) = budget.selected().into_iter().find(|name| !workloads.contains(&(namespace, name))) {
-        return invalid(format!("budget `{namespace}/{name}`: there is no workload `{namespace}/{other}`"));
+        return invalid(format!("budget `{namespace}/{name}`: unknown workload `{namespace}/{other}`"));
     }
     let is_share = |text: &str| text.strip_suffix('%').is_some_and(|share| share.parse::<u32>().is_ok());
     match budget.min_available.as_ref().xor(budget.max_unavailable.as_ref()) {
         Some(PodCount::Number(_)) => Ok(()),
         Some(PodCount::Share(text)) if is_share(text) => Ok(()),
         Some(PodCount::Share(_)) | None => invalid(format!(
-            "budget `{namespace}/{name}` needs either `min_available` or `max_unavailable`: a number, or a share such as \"25%\""
+            "budget `{namespace}/{name}` needs either `min_available` or `max_unavailable`: a number, or a percentage such as \"25%\""
         )),
     }
 }
@@ -220,7 +220,9 @@ pub(super) fn quantity<'de, D: Deserializer<'de>>(source: D) -> Result<Option<St
 /// Checks that texts are quantities of a resource.
 fn check_quantities<'t>(texts: impl IntoIterator<Item = &'t String>) -> Result<(), ShapeError> {
     match texts.into_iter().find(|text| thousandths(text).is_none()) {
-        Some(text) => invalid(format!("`{text}` is not a quantity: write it like `500m` or `16Gi`")),
+        Some(text) => {
+            invalid(format!("`{text}` is not a valid quantity; expected a value like `500m` or `16Gi`"))
+        }
         None => Ok(()),
     }
 }

@@ -29,7 +29,7 @@ pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
     // Without an address, the real kubeadm uses the one of the default route. On many hosts that is the wrong address.
     let own = document(&text, "InitConfiguration");
     if own["localAPIEndpoint"]["advertiseAddress"].as_str().is_none() {
-        return Err(fail("the simulation does not guess an advertise address"));
+        return Err(fail("the simulator needs an explicit advertise address"));
     }
     if component != "etcd" {
         run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");

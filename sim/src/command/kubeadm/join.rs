@@ -70,7 +70,7 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
 /// Runs `kubeadm join --config FILE`.
 pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
     let ["--config", path] = args else {
-        return Err(failure(64, "kubeadm: the simulation joins by a file alone\n"));
+        return Err(failure(64, "kubeadm: the simulator supports joining only with a configuration file\n"));
     };
     let missing = || fail(format!("unable to read config from \"{path}\": no such file or directory"));
     let given = document(&run.process.on(|n| n.files.text(path)).ok_or_else(missing)?, "JoinConfiguration");

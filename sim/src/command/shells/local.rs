@@ -75,8 +75,9 @@ impl LocalShell {
         let local = LocalShell { shared: self.shared.clone() };
         let read = move |path: &str| local.text(path);
         let running = tokio::spawn(helm(self.shared.clone(), args.to_vec(), read));
-        let result =
-            running.await.map_err(|_| ShellError::Refused("the simulated helm broke off".to_string()))?;
+        let result = running
+            .await
+            .map_err(|_| ShellError::Refused("the simulated helm was interrupted".to_string()))?;
         Ok(result.unwrap_or_else(|output| output))
     }
 }
