@@ -3,6 +3,11 @@
 //!
 //! The names of variants and fields are those in the journal. An older journal must keep its meaning, so a
 //! renamed field needs `#[serde(rename)]`, and a new field `#[serde(default, skip_serializing_if = "omits")]`.
+//!
+//! End the comment of a new event with a JSON example, and add the event to `events()` in
+//! `runtime/src/journal/tests.rs`. Then check the lists that the compiler does not: `put_field` in
+//! `src/report/json_events.rs`, `Decision::of` (a user's decision), the decisions in `harm.rs` (it can occur
+//! while no process runs), `is_important` (`--quiet` shows it), and `only_informs` (a crash may lose it).
 
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,7 @@
 //! Reads the name and the end of a certificate, and explains an error of TLS about an expired one.
+//!
+//! The parser verifies nothing: rustls decides what to trust. If kup needs a third field, use the `x509-cert`
+//! crate instead.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,6 +1,13 @@
 //! The laws: rules that no plan may break. They are pure functions of a plan, the claims of its steps and the
 //! inventory. A plan breaks a law if one of its schedules does. A playbook lifts a law with `allow`. During a run,
 //! `live` compares the steps with the cluster as it is at that moment.
+//!
+//! To add a law:
+//!
+//! 1. Write its K08 page in `dsl/pages/`, and add it to `Law::ALL` in `dsl/src/law.rs`.
+//! 2. Make `reads` in `applies.rs` true for every step that can break it. Otherwise `kup check` can miss it.
+//! 3. Call its rule from `violations`. Ask `judge.is_new` before `judge.report`, or `allow` has no effect.
+//! 4. Add an unsafe and a safe playbook to `tests/laws/`.
 
 mod applies;
 mod conditions;

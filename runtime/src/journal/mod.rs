@@ -13,6 +13,11 @@
 //!
 //! Invariant: an event is appended and synced before its effect starts, and a failed write is never retried.
 //! After a failed write or sync, the content of the disk is unknown, so the run ends there.
+//!
+//! Events, plans and inventories define the format, and kup must read every older journal and write it back
+//! unchanged. Never change the meaning of a field. Give a new one `#[serde(default)]` and
+//! `skip_serializing_if`. If it changes what a plan does, add it to `engine/src/plan/digest.rs` only when it
+//! is set, so that older plans keep their hash. Then run `tests/run.sh released`.
 
 mod format;
 mod pack;

@@ -1,5 +1,9 @@
 //! Commands that people type and kup's verbs do not use: other spellings of known commands, the ways to stop a machine or its
 //! Kubernetes, and `kubectl drain`.
+//!
+//! Add another spelling to `usual_form`, and a new command to `on_node`. After changing a host directly, call
+//! `World::nodes_changed`, so that the observers notice. Add a safe and an unsafe use to
+//! `tests/cli/plan/judge.rs`.
 
 use std::time::Duration;
 

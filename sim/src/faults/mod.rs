@@ -3,6 +3,10 @@
 //! To add a fault, add a row to the catalogue in `world/fault.rs`, and an arm to `setup_of` in `setups.rs`. If it occurs
 //! later, call `fault_occurs` in the tool that it affects. Longer symptoms have a file in `node/symptoms/`. If it
 //! changes the world, also undo this change in `repairs.rs`.
+//!
+//! Test its symptom in `tests.rs`, add it to `REACHED` in `operations/src/rehearsal/tests/every_fault.rs`,
+//! and add its cause to `tests/cli/recovery/causes/faults.txt`. A new fault occurs only with `--fault`, so
+//! that each seed keeps its faults.
 
 mod applications;
 pub(crate) mod missed;

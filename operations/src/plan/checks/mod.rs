@@ -1,4 +1,8 @@
 //! The sources of a plan's blockers and warnings, and the one place where they merge.
+//!
+//! To add a warning, write a function from `&Planned` to `Vec<Reason>`, and list it in `WARNINGS`. If it must
+//! read a node or the API, add a finding in `stdlib/src/preflight/of_plan/` instead. Duplicates are merged
+//! here.
 
 mod commands;
 pub mod drains;
