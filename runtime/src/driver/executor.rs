@@ -1,6 +1,7 @@
 //! Performs one operation: calls the action, and turns its answer into an input of the scheduler.
 
 mod health;
+mod job;
 mod repair;
 mod undo;
 
@@ -19,23 +20,20 @@ use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::Instrument;
 
-use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
+use crate::action::{Actions, Check, LONG_WAIT, Progress, Sources};
 use crate::applications::Applications;
-use crate::download::Download;
 use crate::logs::{CommandLog, Origin};
 use crate::node_tests::{Moment, NodeTests};
-use crate::preview::Preview;
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
-use engine::plan::{Plan, Step, StepId, UndoStep};
+use engine::plan::{Plan, Step, StepId};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
-use super::script_action::Script;
-use super::script_context::ScriptContext;
+pub(super) use self::job::Job;
 use super::{spans, within};
 
 /// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
@@ -43,30 +41,6 @@ pub(super) type Calls = Result<Vec<Call>, Failure>;
 
 /// Receives each new reason for waiting, with the time until the next poll.
 type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
-
-/// An action with its input.
-pub(super) struct Job {
-    action: Arc<dyn Action>,
-    pub(super) cx: Context,
-}
-
-impl Job {
-    pub(super) async fn check(&self) -> Result<Check, Failure> {
-        guarded(self.action.check(&self.cx)).await
-    }
-
-    pub(super) async fn start(&self, before: &Value) -> Result<Progress, Failure> {
-        guarded(self.action.start(&self.cx, before)).await
-    }
-
-    pub(super) async fn downloads(&self) -> Result<Vec<Download>, Failure> {
-        guarded(self.action.downloads(&self.cx)).await
-    }
-
-    pub(super) async fn preview(&self) -> Result<Vec<Preview>, Failure> {
-        guarded(self.action.preview(&self.cx)).await
-    }
-}
 
 /// Executes the operations of a run. All tasks share it.
 #[derive(Clone)]
@@ -603,89 +577,12 @@ impl Executor {
         within(&*self.session.ports.clock, CLEANUP_TIMEOUT, clean_all).await;
     }
 
-    pub(super) fn step(&self, id: StepId, attempt: u32, calls: Vec<Call>) -> Result<Job, Failure> {
-        let step = self.plan.step(id);
-        let call = calls.into_iter().next().unwrap_or_default();
-        let context = ScriptContext { step: Some(id), attempt, ..ScriptContext::default() };
-        let action = self.action(&step.action, &call, context)?;
-        let session = (!call.postponed.is_empty()).then(|| self.without(&call.postponed).session);
-        let mut cx = self.context(call, attempt, step.node.as_deref(), step.long);
-        if let Some(session) = session {
-            cx.session = session;
-        }
-        let timeout = Duration::from_millis(step.timeout);
-        Ok(Job { action, cx: Context { gives: step.gives.is_some(), timeout, ..cx } })
-    }
-
-    /// Returns the job of a step that is not part of the graph: one of an `undo` block, a hook or a question.
-    pub(super) fn single(
-        &self,
-        step: &UndoStep,
-        call: Call,
-        attempt: u32,
-        context: ScriptContext<'_>,
-    ) -> Result<Job, Failure> {
-        let action = self.action(&step.action, &call, context)?;
-        Ok(Job { action, cx: self.context(call, attempt, step.node.as_deref(), step.long) })
-    }
-
-    /// Returns an action by its name: a script with its input, or a native verb.
-    fn action(&self, name: &str, call: &Call, context: ScriptContext) -> Result<Arc<dyn Action>, Failure> {
-        if let Some(script) = Script::of(self, name, call, context) {
-            return Ok(Arc::new(script));
-        }
-        self.actions.get(name).cloned().ok_or_else(|| {
-            Failure::last(format!("this version of kup has no verb `{name}`"))
-                .with_hint("continue with the version of kup that started the run")
-        })
-    }
-
-    /// Returns the input of an action. It has no timeout and expects no result, unless the caller changes this.
-    fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
-        let Call {
-            key,
-            args,
-            again,
-            has_new_settings,
-            repairs_node,
-            accepted,
-            claimed_drained: _,
-            lane_node: _,
-            postponed: _,
-        } = call;
-        Context {
-            session: self.session_for(node),
-            key,
-            attempt,
-            node: node.and_then(|name| self.nodes.get(name)).cloned(),
-            args,
-            timeout: Duration::MAX,
-            long,
-            gives: false,
-            again,
-            has_new_settings,
-            has_backups: self.has_backups,
-            repairs_node,
-            accepted,
-            applications: self.applications.clone(),
-            node_tests: self.node_tests.clone(),
-        }
-    }
-
     /// Probes a step before a run.
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
         let job = self.before_run(id)?;
         let check = self.warnings.clone().collect(id, job.check()).await?;
         let check = self.with_pending_change(id, check).await?;
         Ok(self.with_warnings(id, check))
-    }
-
-    /// Returns the job of a step with the arguments that the plan knows.
-    pub(super) fn before_run(&self, id: StepId) -> Result<Job, Failure> {
-        let step = self.plan.step(id);
-        let accepted = self.plan.accepted_for(step, &[]);
-        let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
-        self.step(id, 1, vec![call])
     }
 
     /// Calls `Action::check`. A check of several nodes fails if one of them has left the cluster. It is then repeated
