@@ -109,6 +109,6 @@ mod tests {
     #[test]
     fn a_field_of_another_type_is_a_failure() {
         let failure = read::<Turn>(&record([("since", Value::Bool(true))])).unwrap_err();
-        assert!(failure.message.contains("cannot be read"), "{}", failure.message);
+        assert!(failure.message.contains("cannot read this step's saved state"), "{}", failure.message);
     }
 }

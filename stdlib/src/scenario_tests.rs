@@ -100,16 +100,16 @@ fn the_preflight_checks_pass_on_a_fresh_cluster() {
         let text = s.run("check nodes ready", "", &[]).await.unwrap();
         assert_eq!(text, Value::Text("8 nodes ready".into()));
         let text = s.run("check disruption budgets", "", &[]).await.unwrap();
-        assert_eq!(text, Value::Text("2 budgets can be met".into()));
+        assert_eq!(text, Value::Text("2 PDBs can be satisfied".into()));
         let args = [("to", to("v1.34.4")), ("within", Value::Word("minor".into()))];
         let text = s.run("check version skew", "", &args).await.unwrap().to_string();
-        assert!(text.starts_with("v1.33.4 to v1.34.4, one minor up"), "{text}");
+        assert!(text.starts_with("v1.33.4 to v1.34.4, a minor upgrade"), "{text}");
         let text = s.run("check versions", "", &[("are", to("v1.33.4"))]).await.unwrap();
-        assert_eq!(text, Value::Text("8 nodes and the control plane are v1.33.4".into()));
+        assert_eq!(text, Value::Text("8 nodes and the control plane run v1.33.4".into()));
         let text = s.run("check packages", "", &[("version", to("v1.34.4"))]).await.unwrap();
-        assert_eq!(text, Value::Text("v1.34.4 is in the repositories of 8 nodes".into()));
+        assert_eq!(text, Value::Text("v1.34.4 packages are available on 8 nodes".into()));
         let failure = s.run("check packages", "", &[("version", to("v1.34.99"))]).await.unwrap_err();
-        assert!(failure.message.contains("no packages of v1.34.99; the newest are of v1.34."), "{failure:?}");
+        assert!(failure.message.contains("no packages for v1.34.99; the newest is v1.34."), "{failure:?}");
     });
 }
 
@@ -154,7 +154,7 @@ fn a_blocked_drain_is_reported_and_undone() {
         let failure = s.run("drain", "w1", &[]).await.unwrap_err();
         assert_eq!(failure.message, "it took too long");
         let last = s.reasons.last().unwrap();
-        let why = "PDB default/stubborn-w1 has no pod to spare: 1 healthy, and 1 must stay <- it never allows its only pod to be evicted";
+        let why = "PDB default/stubborn-w1 allows no disruptions: 1 healthy, 1 required <- it never allows its only pod to be evicted";
         assert_eq!(last, &format!("pod default/stubborn-w1-0 <- {why}"));
         assert_eq!(s.shop("w1").await, 0);
         assert!(!s.cordoned("w1").await);
@@ -170,7 +170,7 @@ fn a_node_that_a_user_cordoned_stays_cordoned() {
         s.run("drain", "w1", &[]).await.unwrap();
         assert_eq!(s.shop("w1").await, 0);
         let text = s.run("uncordon", "w1", &[]).await.unwrap();
-        assert!(text.to_string().contains("; warning: w1 takes no new pods until you uncordon it"), "{text}");
+        assert!(text.to_string().contains("; warning: w1 stays unschedulable until you run `kubectl uncordon w1`"), "{text}");
         assert!(s.cordoned("w1").await);
     });
 }
@@ -236,7 +236,7 @@ fn apply_removes_fields_of_an_older_file_and_undo_restores_them() {
         s.run("apply manifest", "", &args).await.unwrap();
         assert_eq!(release.spec().await, new);
         let again = s.run("apply manifest", "", &args).await.unwrap();
-        assert_eq!(again, Value::Text("DaemonSet shop/cni is as the file says".into()));
+        assert_eq!(again, Value::Text("DaemonSet shop/cni matches the manifest".into()));
 
         apply.undo(&cx, &before).await.unwrap();
         assert_eq!(release.spec().await, old);
@@ -257,7 +257,7 @@ fn a_field_of_another_manager_is_a_conflict() {
         let failure = s.run("check manifest", "", &args).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "other managers own fields of DaemonSet shop/cni and set them to other values: \
+            "fields of DaemonSet shop/cni conflict with other field managers: \
              .spec.template.spec.containers[name=\"main\"].image (\"kubectl-set\" using apps/v1)"
         );
         let args = release.args(&pod("cni:2"), "take");

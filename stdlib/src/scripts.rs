@@ -1,5 +1,14 @@
 //! The shell scripts that verbs send to nodes. Each file lies beside its verb. The record of a run has only the name of a script,
 //! and `kup doc NAME` prints its text.
+//!
+//! Prefer a command that is an argument list. If a verb needs a shell:
+//!
+//! 1. Write a `.sh` file next to the verb, and pass every value as an argument. Blank lines and comment lines
+//!    are stripped before it is sent, even inside a string.
+//! 2. List it here, with a name that starts with `kup-`.
+//! 3. Add that name to `sim/src/command/scripts.rs`, unless the script only lists commands that the simulator
+//!    knows.
+//! 4. Test it, including its failures, in `tests/tools/scripts/`.
 
 use runtime::shell_script::ShellScript;
 

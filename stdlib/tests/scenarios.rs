@@ -340,9 +340,9 @@ fn waits_for_the_package_lock_and_names_its_process() {
 #[test]
 fn retries_failures_that_resolve_themselves() {
     for (fault, message) in [
-        ("F10@cp1", "the registry does not answer"),
+        ("F10@cp1", "the registry is temporarily unavailable"),
         ("F11@cp1", "kubeadm restored the old manifests"),
-        ("F37@w1", "may not read"),
+        ("F37@w1", "not yet allowed to read"),
     ] {
         with_fault(fault, |ended, retried, versions| {
             assert_eq!(ended, Ok(()), "{fault}");
@@ -355,7 +355,7 @@ fn retries_failures_that_resolve_themselves() {
 #[test]
 fn failures_that_need_a_fix_are_final_and_have_a_hint() {
     for (fault, message) in
-        [("F03@w1", "no package repository"), ("F23@w1", "the kubelet does not know one of its flags")]
+        [("F03@w1", "no package repository"), ("F23@w1", "the kubelet was started with an unknown flag")]
     {
         with_fault(fault, |ended, _, _| {
             let failure = ended.unwrap_err();

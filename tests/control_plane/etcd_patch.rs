@@ -167,11 +167,11 @@ async fn a_value_that_cannot_work_blocks_the_plan() {
     let external = "version = \"v1.33.4\"\ncontrol_plane = 1\netcd = { hosts = 3 }\n";
     let stacked = "version = \"v1.33.4\"\ncontrol_plane = 1\n";
     for (shape, fault, value, why) in [
-        (stacked, None, "3.6.11", "3.6.11 in `etcd_patch` is not a patch of etcd 3.5.21"),
-        (stacked, None, "1.34.2", "1.34.2 in `etcd_patch` is not a patch of etcd 3.5.21"),
-        (stacked, None, "3.5.31,3.5.32", "two patches of etcd 3.5"),
-        (stacked, Some("F45@cp1"), "3.5.32", "keeps etcd at 3.5.21-0, which contradicts `etcd_patch`"),
-        (external, None, "3.5.32", "needs an etcd in the static pods of kubeadm"),
+        (stacked, None, "3.6.11", "3.6.11 in `etcd_patch` is not a patch upgrade for etcd 3.5.21"),
+        (stacked, None, "1.34.2", "1.34.2 in `etcd_patch` is not a patch upgrade for etcd 3.5.21"),
+        (stacked, None, "3.5.31,3.5.32", "two patch versions of etcd 3.5"),
+        (stacked, Some("F45@cp1"), "3.5.32", "pins etcd to 3.5.21-0, which conflicts with `etcd_patch`"),
+        (external, None, "3.5.32", "requires etcd to run as a kubeadm static pod"),
     ] {
         let faults = Vec::from_iter(fault.map(|fault| Fault::parse(fault).unwrap()));
         let cluster = Cluster::start(Shape::from_toml(shape).unwrap(), 7, faults);

@@ -111,7 +111,7 @@ fn after_a_kill_the_plan_names_the_list_and_each_next_run_removes_it() {
             tokio::time::sleep(Duration::from_secs(600)).await;
             assert!(has_list(&lock(&cluster.world), "cp2"));
             assert!(
-                said(&cluster, MINOR, &[TARGET]).await.contains("its API server uses all members of etcd")
+                said(&cluster, MINOR, &[TARGET]).await.contains("its API server uses all etcd members")
             );
             assert_eq!(blockers(&cluster, MINOR, &[TARGET]).await, "");
 
@@ -194,7 +194,7 @@ fn preflight_finds_a_stale_list_and_a_playbook_repairs_it() {
             let cluster = with_lasting_list().await;
             make_list_stale(&cluster);
             let said = blockers(&cluster, MINOR, PATCH).await;
-            assert!(said.contains("has https://10.77.0.99:2379, which is not a member of etcd"), "{said}");
+            assert!(said.contains("lists https://10.77.0.99:2379, which is not an etcd member"), "{said}");
             assert!(said.contains("`kup run std/etcd-servers`"), "{said}");
 
             run(&cluster, playbook, given).await;

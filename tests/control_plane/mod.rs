@@ -246,7 +246,7 @@ fn a_patch_that_counts_the_flags_refuses_the_setting() {
             "- { op: replace, path: /spec/containers/0/command/3, value: --secure-port=6443 }\n",
         );
         let said = blockers(&cluster, MINOR, &[TARGET, SMOOTH, PATCHES]).await;
-        assert!(said.contains("kube-apiserver+json.yaml on cp1 changes a flag by its index"), "{said}");
+        assert!(said.contains("kube-apiserver+json.yaml on cp1 patches a flag by index"), "{said}");
     });
 }
 

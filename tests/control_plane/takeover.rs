@@ -145,8 +145,8 @@ fn an_address_that_no_node_takes_is_back_within_seconds() {
             let (outcome, events) = Work::on(&cluster, &[LEAVE, JOIN]).await.result().await;
 
             assert_eq!(outcome, Outcome::Paused);
-            assert!(events.contains(&format!("the failover of {program} does not work")), "{events}");
-            assert!(events.contains(&format!("no other node took the address {ADDRESS}")), "{events}");
+            assert!(events.contains(&format!("{program} did not fail over")), "{events}");
+            assert!(events.contains(&format!("no other node took over the VIP {ADDRESS}")), "{events}");
             assert!(events.contains("kup resume --set turn_off=handover"), "{events}");
             assert!(*lock(&outage) < Duration::from_secs(10), "{outage:?}");
             assert_eq!(lock(&cluster.world).address_holder(), Some("cp1"));
@@ -160,7 +160,7 @@ fn the_command_of_the_pause_continues_without_the_handover() {
     let shape = format!("version = \"v1.33.4\"\ncontrol_plane = 3\nworkload = []\n{KEEPALIVED}\n{BROKEN}\n");
     let kup = Kup::new().with("shape.toml", &shape);
     kup.run_args(&["run", "std/certs-renew", "--set", "left=320d", "--sim", "shape.toml", "--yes"])
-        .says("the failover of keepalived does not work");
+        .says("keepalived did not fail over");
     kup.run_args(&["resume", "--set", "turn_off=handover", "--yes"]).exits(0);
 }
 
@@ -221,7 +221,7 @@ fn a_node_returns_to_a_load_balancer_that_has_no_other_server() {
 
         let (outcome, events) = work.result().await;
         assert_eq!(outcome, Outcome::Paused);
-        assert!(events.contains("the failover of the load balancer does not work"), "{events}");
+        assert!(events.contains("the load balancer did not fail over"), "{events}");
         assert!(!lock(&cluster.world).local_files.exists("cp1"));
     });
 }
@@ -255,7 +255,7 @@ fn an_address_that_stays_on_its_node_is_not_handed_over() {
 
         let (outcome, events) = work.result().await;
         assert_eq!(outcome, Outcome::Paused);
-        assert!(events.contains(&format!("the address {ADDRESS} stayed on the node")), "{events}");
+        assert!(events.contains(&format!("the VIP {ADDRESS} was not released")), "{events}");
         assert!(runs_kube_vip(&lock(&cluster.world)));
     });
 }
@@ -269,7 +269,7 @@ fn another_address_that_no_node_takes_comes_back_and_the_run_continues() {
 
         let (outcome, events) = work.result().await;
         assert_eq!(outcome, Outcome::Done, "{events}");
-        assert!(events.contains("no other node took the address 10.77.255.20"), "{events}");
+        assert!(events.contains("no other node took over the VIP 10.77.255.20"), "{events}");
         assert!(!events.contains("kube-vip is stopped"), "{events}");
     });
 }
@@ -302,7 +302,7 @@ fn kube_vip_keeps_running_for_a_service_that_only_its_node_can_serve() {
 
             let (outcome, events) = Work::on(&cluster, &[]).await.result().await;
             assert_eq!(outcome, Outcome::Done, "{events}");
-            assert_eq!(events.contains("the Service shop/web has the policy Local"), stays, "{events}");
+            assert_eq!(events.contains("Service shop/web has `externalTrafficPolicy: Local`"), stays, "{events}");
             assert_eq!(commands(&cluster, "cp1").contains(VIP_MANIFEST), !stays);
         });
     }

@@ -390,7 +390,7 @@ fn kup_upgrades_an_add_on_with_the_same_result_as_kubectl_apply() {
         same(how, &server.objects(kubectl), &server.objects(kup));
 
         let again = runtime.block_on(server.kup_apply(kup, &new)).expect("there is nothing to do");
-        assert_eq!(again, ("7 objects are as the file says".to_string(), Value::None), "{how}");
+        assert_eq!(again, ("7 objects match the manifest".to_string(), Value::None), "{how}");
 
         // The journal does not contain the Secret, so the undo cannot restore it.
         let mut back = before.clone();

@@ -296,7 +296,7 @@ fn the_expired_key_of_another_vendor_stops_only_an_update_of_the_system() {
         system.put("/etc/apt/sources.list.d/agent.list", source, 0o600);
 
         let failure = begin(&system.step("keep"), "os updates").await.unwrap_err();
-        assert!(failure.message.contains("/agent, which is not the repository of Kubernetes"), "{failure:?}");
+        assert!(failure.message.contains("/agent, which is not the Kubernetes repository"), "{failure:?}");
         assert!(!failure.hint.contains("key=fetch"), "{failure:?}");
         begin(&system.step("keep"), "package repository").await.unwrap();
         let index = fs::read_dir(system.file("/var/lib/apt/lists")).unwrap();

@@ -297,7 +297,7 @@ fn a_system_update_with_dnf_leaves_out_excluded_packages() {
             says(system.perform("os updates").await).unwrap().starts_with("{packages: 2, kernel: true, ")
         );
         let refused = says(system.perform("os upgrade").await).unwrap_err();
-        assert!(refused.starts_with("it would bring kubelet to another version, too"), "{refused}");
+        assert!(refused.starts_with("the OS update would also change the version of kubelet"), "{refused}");
         assert_eq!(system.installed(), ["kernel-core 1", "kubelet 1.33.4", "openssl-libs 1"]);
         system.repository("exclude=kubelet kubeadm kubectl cri-tools kubernetes-cni");
         let todo = "{packages: 2, kernel: true, reboot: false, wanted: true}";
@@ -307,7 +307,7 @@ fn a_system_update_with_dnf_leaves_out_excluded_packages() {
         assert_eq!(system.installed(), ["kernel-core 2", "kubelet 1.33.4", "openssl-libs 2"]);
         let left = "{packages: 0, kernel: false, reboot: false, wanted: false}";
         assert_eq!(says(system.perform("os updates").await), Ok(left.to_string()));
-        let idle = "no package of d1 waits for an update".to_string();
+        let idle = "d1 has no pending package updates".to_string();
         assert_eq!(says(system.perform("os upgrade").await), Ok(idle));
     });
 }
@@ -351,14 +351,14 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
     let old = ["kubeadm 1.33.4", "kubectl 1.33.4", "kubelet 1.33.4"];
     sim::runtime().block_on(async {
         let there = system.change("check packages", &[version("v1.34.4")]).await;
-        assert_eq!(there.unwrap().to_string(), "v1.34.4 is in the repository of 1 node");
+        assert_eq!(there.unwrap().to_string(), "v1.34.4 packages are available on 1 node");
         let lacks = system.change("check packages", &[version("v1.34.9")]).await.unwrap_err();
-        assert!(lacks.contains("no packages of v1.34.9; the newest are of v1.34.4"), "{lacks}");
+        assert!(lacks.contains("no packages for v1.34.9; the newest is v1.34.4"), "{lacks}");
         let none = system.change("check packages", &[version("v1.35.0")]).await.unwrap_err();
-        assert!(none.contains("the package repository could not be read"), "{none}");
+        assert!(none.contains("cannot read the package repository"), "{none}");
 
         let none = system.change("package repository", &[minor("v1.35")]).await.unwrap_err();
-        assert!(none.contains("the package repository could not be read"), "{none}");
+        assert!(none.contains("cannot read the package repository"), "{none}");
         assert_eq!(fs::read_to_string(system.file(repository)).unwrap(), file, "the file must be restored");
         let switched = system.change("package repository", &[minor("v1.34")]).await.unwrap();
         let idle = system.perform("os updates").await.unwrap().to_string();
@@ -384,7 +384,7 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         assert_eq!(system.locked(), [away, "kubectl-0:1.34.5-1.*", "kubelet-0:1.34.5-1.*"]);
         let down = [packages(&["kubeadm"]), version("v1.34.4")];
         let refused = system.change("install", &down).await.unwrap_err();
-        assert_eq!(refused, "d1 has newer packages than v1.34.4");
+        assert_eq!(refused, "d1 has packages newer than v1.34.4");
         let down = [&down[..], &[("down", Value::Word("allow".into()))]].concat();
         system.change("install", &down).await.unwrap();
         assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.5", "kubelet 1.34.5"]);
@@ -431,7 +431,7 @@ fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
     sim::runtime().block_on(async {
         let check = async || format!("{:?}", system.change("check packages", &[version("v1.34.2")]).await);
         let before = check().await;
-        assert!(before.contains("the signing key in the database of rpm ended on 2020-01-31"), "{before}");
+        assert!(before.contains("the signing key in the rpm database ended on 2020-01-31"), "{before}");
         system
             .change("package repository", &[minor("v1.34"), ("key", Value::Word("fetch".into()))])
             .await
@@ -492,7 +492,7 @@ fn one_old_package_that_dnf_cannot_download_stops_the_installation() {
 
     let args = [packages(&["kubelet", "kubectl"]), version("v1.34.4")];
     let refused = sim::runtime().block_on(system.change("install", &args)).unwrap_err();
-    assert!(refused.contains("could not go back to kubelet 1.33.4-1"), "{refused}");
+    assert!(refused.contains("could not roll back to kubelet 1.33.4-1"), "{refused}");
 
     system.offers("repo", &[("kubelet", "1.33.4")]);
     sim::runtime().block_on(system.change("install", &args)).unwrap();

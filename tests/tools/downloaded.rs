@@ -210,7 +210,7 @@ fn the_downloaded_kubelet_names_each_flag_that_it_does_not_know() {
     sim::runtime().block_on(async {
         let Some(machine) = Machine::with_apt("") else { return };
         machine.set_flags("--max-pods=50 --in_no_table --register-schedulable=true");
-        let text = |flag| format!("cp1: the kubelet v{VERSION} does not know --{flag}: /etc/default/kubelet");
+        let text = |flag| format!("cp1: kubelet v{VERSION} does not support --{flag}: /etc/default/kubelet");
         // The second attempt finds the packages in the cache.
         for _ in 0..2 {
             let failure = machine.perform("download packages").await.unwrap_err();
@@ -218,13 +218,13 @@ fn the_downloaded_kubelet_names_each_flag_that_it_does_not_know() {
         }
         machine.set_flags("--max-pods=many");
         assert!(
-            machine.perform("download packages").await.unwrap().contains("refuses the value of --max-pods")
+            machine.perform("download packages").await.unwrap().contains("rejects the value of --max-pods")
         );
         // A kubelet that did more than print its help would exit, because its configuration is missing.
         machine.set_flags("--config=/nonexistent/kup --help=false --v 2 -- --node-ip");
         assert_eq!(
             machine.perform("download packages").await.unwrap(),
-            format!("cp1 has the packages of v{VERSION}")
+            format!("cp1 already has the v{VERSION} packages")
         );
         assert_eq!(machine.script("find var/cache -name '*.kup-*'"), "");
     });
@@ -304,7 +304,7 @@ fn an_unmet_dependency_stops_the_download_unless_another_repository_has_it() {
             machine.put(list, &format!("deb [trusted=yes] copy:{}/ /\n", machine.path("/system")));
             machine.script("apt-get update");
             let note = machine.perform("download packages").await.unwrap();
-            assert!(note.contains("only with their installation"), "{note}");
+            assert!(note.contains("only while installing them"), "{note}");
         }
     });
 }

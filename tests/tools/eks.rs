@@ -343,7 +343,7 @@ async fn the_eks_verbs_work_with_the_real_aws_command() {
     );
     let unknown = step(machine.clone(), &[("cluster", "other"), ("to", "v1.34")]);
     let failure = perform(world, &unknown, "eks upgrade control plane", false).await.unwrap_err();
-    assert!(failure.message.contains("does not know this resource"), "{failure:?}");
+    assert!(failure.message.contains("cannot find this resource"), "{failure:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

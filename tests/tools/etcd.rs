@@ -295,11 +295,11 @@ fn goes_through_all(tools: Tools, version: &str) {
         let waste = [("waste", Value::Share(8000))];
         let first = leader(&members).await;
         let refused = perform(&members, "etcd defrag", &first, &waste).await.expect_err("it leads");
-        assert_eq!(refused.message, format!("the member of {first} leads"));
+        assert_eq!(refused.message, format!("{first} is the etcd leader"));
         perform(&members, "etcd move leader", &first, &[]).await.expect("another one takes over");
         assert_ne!(leader(&members).await, first);
         let left = perform(&members, "etcd move leader", &first, &[]).await.expect("it is no leader");
-        assert_eq!(left.to_string(), format!("the member of {first} does not lead"));
+        assert_eq!(left.to_string(), format!("{first} is not the etcd leader"));
 
         let size = |said: &Value| match said.get("size") {
             Some(Value::Size(size)) => *size,

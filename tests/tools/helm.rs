@@ -175,5 +175,5 @@ async fn helm_upgrade_finds_a_chart_version_without_its_leading_v() {
         }
     }
     let failure = begin(&step(&machine, &cluster, "~1.19"), "helm upgrade").await.unwrap_err();
-    assert!(failure.message.contains("is not an exact version"), "{failure:?}");
+    assert!(failure.message.contains("is not an exact chart version"), "{failure:?}");
 }

@@ -148,8 +148,8 @@ fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
     for (server, client, cause, hint) in [
         ("plain_expired", "plain", "its certificate expired on 2021-01-01", "kubeadm certs renew all"),
         ("plain", "plain_expired", "`plain_expired` in the kubeconfig expired on 2021-01-01", "admin.conf"),
-        ("early", "plain", "its certificate is not valid before 2098-01-01", "compare the clock"),
-        ("plain", "plain", "it says 401", "kubectl version"),
+        ("early", "plain", "its certificate is not valid before 2098-01-01", "clock skew"),
+        ("plain", "plain", "HTTP 401", "kubectl version"),
     ] {
         let (port, _) = serve(&kup, &[server], server);
         let config = format!(

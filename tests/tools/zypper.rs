@@ -180,10 +180,10 @@ fn kubernetes_is_downloaded_upgraded_and_rolled_back_with_zypper_and_its_locks()
         system.types("zypper -n addlock kubeadm kubelet");
         system.change("check packages", &target).await.unwrap();
         let lacks = system.change("check packages", &[version("v1.34.9")]).await.unwrap_err();
-        assert!(lacks.message.contains("no packages of v1.34.9; the newest are of v1.34.2"), "{lacks:?}");
+        assert!(lacks.message.contains("no packages for v1.34.9; the newest is v1.34.2"), "{lacks:?}");
         for (verb, arg) in [("check packages", version("v1.35.0")), ("package repository", minor("v1.35"))] {
             let none = system.change(verb, &[arg]).await.unwrap_err();
-            assert!(none.message.contains("there is no package repository at this address"), "{none:?}");
+            assert!(none.message.contains("there is no package repository at this URL"), "{none:?}");
         }
 
         // zypper exits with 0 if a download fails.
@@ -191,13 +191,13 @@ fn kubernetes_is_downloaded_upgraded_and_rolled_back_with_zypper_and_its_locks()
         fs::rename(&folder, system.path("away")).unwrap();
         let failed = system.change("download packages", &target).await.unwrap_err();
         assert!(
-            failed.message.contains("a file that the package repository lists does not exist"),
+            failed.message.contains("the package repository lists a file that does not exist"),
             "{failed:?}"
         );
         fs::rename(system.path("away"), &folder).unwrap();
         system.change("download packages", &target).await.unwrap();
         let again = system.change("download packages", &target).await.unwrap();
-        assert_eq!(again.to_string(), "s1 has the packages of v1.34.2");
+        assert_eq!(again.to_string(), "s1 already has the v1.34.2 packages");
         assert_eq!(fs::read_to_string(system.file(REPOSITORY)).unwrap(), file);
 
         // The installation needs only the downloads.
@@ -234,7 +234,7 @@ fn a_system_update_with_zypper_changes_neither_kubernetes_nor_the_minor_version_
     sim::runtime().block_on(async {
         system.change("os updates", &[]).await.unwrap();
         let refused = system.change("os upgrade", &[]).await.unwrap_err();
-        assert_eq!(refused.hint, "lock them there: zypper addlock kubelet");
+        assert_eq!(refused.hint, "lock them on the node: zypper addlock kubelet");
         system.types("zypper -n addlock kubelet");
 
         let done = system.change("os upgrade", &[]).await.unwrap();
@@ -244,7 +244,7 @@ fn a_system_update_with_zypper_changes_neither_kubernetes_nor_the_minor_version_
             ["containerd-1.7.27", "kernel-default-2", "kubelet-1.33.4", "openssl-2"]
         );
         let idle = system.change("os upgrade", &[]).await.unwrap().to_string();
-        assert!(idle.contains("leaves out the update of containerd from 1.7.27 to 2.2.0"), "{idle}");
+        assert!(idle.contains("skips the update of containerd from 1.7.27 to 2.2.0"), "{idle}");
 
         fs::create_dir_all(system.file("/proc/sys/kernel/random")).unwrap();
         fs::write(system.file("/proc/sys/kernel/random/boot_id"), "1").unwrap();
@@ -286,7 +286,7 @@ fn an_expired_key_of_zypper_is_reported_and_replaced() {
         // The first check must leave the key as it is.
         check().await;
         let before = check().await;
-        assert!(before.contains("the signing key in the database of rpm ended on 2020-01-31"), "{before}");
+        assert!(before.contains("the signing key in the rpm database ended on 2020-01-31"), "{before}");
 
         let fetch = [minor("v1.34"), ("key", Value::Word("fetch".into()))];
         system.change("package repository", &fetch).await.unwrap();

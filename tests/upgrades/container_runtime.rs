@@ -136,12 +136,12 @@ fn without_the_setting_the_plan_has_no_step_for_the_runtime_and_names_the_settin
 #[test]
 fn a_step_that_containerd_does_not_support_blocks_the_upgrade() {
     let text = findings(APT, &[], &[("target", "v1.36.8"), ("container_runtime", "2.2")]);
-    assert!(text == "blocked: the makers of containerd do not support the step from 1.7.27 to 2.2", "{text}");
+    assert!(text == "blocked: containerd does not support upgrading from 1.7.27 to 2.2", "{text}");
 
     let text = findings(shape!("containerd = \"1.6.39\"\n"), &[], WITHOUT);
     assert!(text.contains("go to 2.0.9 first") && !text.contains("container_runtime"), "{text}");
     let text = findings(APT, &[], &[("target", "v1.36.8"), ("container_runtime", "latest")]);
-    assert!(text.contains("blocked: `latest` is not a release of containerd"), "{text}");
+    assert!(text.contains("blocked: `latest` is not a valid containerd version"), "{text}");
 }
 
 #[test]
@@ -150,11 +150,11 @@ fn the_plan_names_the_settings_that_the_new_release_lacks_or_deprecates() {
 
     let text = with("runtime_root = \"/run/runc\"\n");
     assert!(
-        text.contains("blocked: w1: containerd 2.3.9 lacks a feature in use: The `runtime_root`"),
+        text.contains("blocked: w1: containerd 2.3.9 no longer supports a feature in use: The `runtime_root`"),
         "{text}"
     );
     let text = with("runtime_type = \"io.containerd.runc.v1\"\n");
-    assert!(text.contains("blocked: w1: containerd 2.3.9 starts no pods with a `runtime_type`"), "{text}");
+    assert!(text.contains("blocked: w1: containerd 2.3.9 cannot start pods with a v1 `runtime_type`"), "{text}");
     let text = with("[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.a]\nendpoint = []\n");
     assert!(
         !text.contains("blocked") && text.contains("warning: w1: containerd warns: The `mirrors`"),
@@ -257,7 +257,7 @@ fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default(
     let kup = Kup::new().with("shape.toml", APT);
     kup.run(&format!("plan {PLAN}"))
         .exits(0)
-        .prints("containerd 1.7.27 to 2.3.9, with the old limit of open files");
+        .prints("containerd 1.7.27 to 2.3.9, keeping the old open-file limit");
 
     let ran = kup.run(&format!("run {PLAN} --set turn_off=old_limits --yes")).exits(0);
     ran.prints("containers can open only 1,024 files").prints("the open-files limit in pods is 1024");
@@ -373,11 +373,11 @@ fn the_plan_finds_different_cgroup_drivers_in_both_directions() {
     // Without a file, containerd has cgroupfs.
     let text = findings(APT, &[(CONFIGURATION, "")], WITHOUT);
     assert!(
-        text.contains("w1: the kubelet has the cgroup driver systemd, and containerd has cgroupfs; pods"),
+        text.contains("w1: the kubelet uses the cgroup driver systemd, but containerd uses cgroupfs; pods"),
         "{text}"
     );
     let text = findings(shape!("containerd = \"2.3.4\"\n"), &[(CONFIGURATION, "")], WITHOUT);
-    assert!(text.contains("containerd has cgroupfs; the kubelet takes that one"), "{text}");
+    assert!(text.contains("containerd uses cgroupfs; the kubelet follows the runtime"), "{text}");
 
     let ran = sim::runtime().block_on(async {
         let cluster = cluster(APT, "w1", &[(KUBELET, cgroupfs)]);
@@ -387,7 +387,7 @@ fn the_plan_finds_different_cgroup_drivers_in_both_directions() {
                 .await;
         format!("{:?}", plan.risks)
     });
-    assert!(ran.contains("the kubelet has the cgroup driver cgroupfs, and containerd has systemd"), "{ran}");
+    assert!(ran.contains("the kubelet uses the cgroup driver cgroupfs, but containerd uses systemd"), "{ran}");
 }
 
 #[test]

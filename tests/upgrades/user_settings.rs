@@ -74,7 +74,7 @@ async fn a_removed_kube_proxy_does_not_return() {
         let cluster = cluster(shape);
         remove_proxy(&cluster).await;
         let warnings = run(&cluster, MINOR, TARGET).await;
-        assert!(warnings.contains("skip the phase addon/kube-proxy"), "{warnings}");
+        assert!(warnings.contains("skips the addon/kube-proxy phase"), "{warnings}");
         assert!(lock(&cluster.world).store.get("daemonsets", "kube-system", "kube-proxy").is_none());
     }
 }
@@ -112,7 +112,7 @@ async fn a_newer_coredns_stays() {
     tokio::time::sleep(std::time::Duration::from_secs(120)).await;
     let warnings = run(&cluster, MINOR, TARGET).await;
     assert!(
-        warnings.contains("coredns has the image v1.13.1, and kubeadm v1.34.2 has only v1.12.1"),
+        warnings.contains("coredns runs image v1.13.1, but kubeadm v1.34.2 ships the older v1.12.1"),
         "{warnings}"
     );
     let world = lock(&cluster.world);

@@ -426,7 +426,7 @@ mod tests {
             1,
         );
         let said = check(&step(&Fixture::default().says(SHOW, &shown))).await.unwrap();
-        assert!(said.contains("cluster prod has the auto-upgrade channel `patch`"), "{said}");
+        assert!(said.contains("cluster prod uses the auto-upgrade channel `patch`"), "{said}");
     }
 
     #[test]
@@ -501,11 +501,11 @@ mod tests {
     #[tokio::test]
     async fn refuses_clusters_whose_control_plane_cannot_be_upgraded_alone() {
         let text = refusal("1.33.4", r#""maxAgentPools":1,"#, &["1.34.2"]).await;
-        assert!(text.contains("AKS would upgrade all pools with the control plane"), "{text}");
+        assert!(text.contains("AKS would upgrade all pools together with the control plane"), "{text}");
         assert_eq!(refusal("1.33.4", r#""maxAgentPools":100,"#, &["1.34.2"]).await, "");
         let sets = cluster("1.33.4", "Succeeded", "1.33.4").replace("[{", r#"[{"type":"AvailabilitySet","#);
         let failure = check(&step(&Fixture::default().says(SHOW, &sets))).await.unwrap_err();
-        assert!(failure.message.contains("has availability sets"), "{failure:?}");
+        assert!(failure.message.contains("uses availability sets"), "{failure:?}");
         let automatic = r#""sku":{"name":"Automatic"},"autoUpgradeProfile":{"upgradeChannel":"stable"},"#;
         let text = refusal("1.33.4", automatic, &["1.34.2"]).await;
         assert!(text.contains("which AKS upgrades itself") && !text.contains("channel"), "{text}");
@@ -527,9 +527,9 @@ mod tests {
         fixture.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
         let failure = crate::node_groups::check(Part::NodePool, &step(&fixture)).await.unwrap_err();
         assert!(
-            failure.message.ends_with("the disruption budget shop/db protects its pod shop/db-0"),
+            failure.message.ends_with("PDB shop/db blocks the eviction of pod shop/db-0"),
             "{failure:?}"
         );
-        assert!(failure.hint.starts_with("a second run does not upgrade it"), "{failure:?}");
+        assert!(failure.hint.starts_with("another run will not upgrade it"), "{failure:?}");
     }
 }

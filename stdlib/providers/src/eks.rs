@@ -489,12 +489,12 @@ mod tests {
         let Ok(Progress::Noted(note)) = poll(&state_of("Successful", "")).await else { panic!() };
         assert!(
             note.to_string()
-                .contains("kup does not know the version of the new nodes: cannot list the nodes")
+                .contains("cannot read the version of the new nodes: cannot list the nodes")
         );
 
         let failure = poll(&state_of("Failed", r#"{"errorCode":"PodEvictionFailure"}"#)).await.unwrap_err();
         assert!(
-            failure.message.contains("whether a disruption budget is the cause: cannot list"),
+            failure.message.contains("whether a PDB is the cause: cannot list"),
             "{failure:?}"
         );
     }
@@ -533,7 +533,7 @@ mod tests {
         let list = "aws eks list-addons --cluster-name prod --output json";
         let fixture = Fixture::default().says(list, r#"{"addons":["coredns"]}"#);
         let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
-        assert_eq!(text, Value::Text("EKS does not manage vpc-cni here: upgrade it yourself".into()));
+        assert_eq!(text, Value::Text("vpc-cni is not an EKS-managed add-on: upgrade it yourself".into()));
         let fixture = Fixture::default()
             .says(list, r#"{"addons":["vpc-cni"]}"#)
             .says(
@@ -555,7 +555,7 @@ mod tests {
     async fn reports_a_missing_command() {
         let fixture = Fixture::default();
         let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
-        assert_eq!(failure.message, "there is no `aws` on this machine");
+        assert_eq!(failure.message, "`aws` is not installed on this machine");
     }
 
     async fn check(version: &str, group: &str, insight: &str, allow: &str) -> Result<String, String> {
@@ -583,7 +583,7 @@ mod tests {
     #[tokio::test]
     async fn refuses_a_group_with_a_custom_image_unless_it_is_left_out() {
         let text = check("1.33", CUSTOM_IMAGE, "{}", "refuse").await.unwrap_err();
-        assert!(text.starts_with("node group web has a custom image"), "{text}");
+        assert!(text.starts_with("node group web uses a custom image"), "{text}");
         let fixture = Fixture::default()
             .says(GROUP, CUSTOM_IMAGE)
             .says("aws eks list-updates --name prod --nodegroup-name web --output json", "{}");
@@ -642,7 +642,7 @@ mod tests {
         let text = check("1.33", old, "{}", "refuse").await.unwrap_err();
         assert_eq!(
             text,
-            "node group web is DEGRADED (Ec2SubnetNotFound); node group web has v1.30, too old for v1.34: upgrade it first"
+            "node group web is DEGRADED (Ec2SubnetNotFound); node group web runs v1.30, which is too old for v1.34: upgrade it first"
         );
         let insight =
             r#"{"insights":[{"name":"Deprecated APIs","insightStatus":{"status":"ERROR","reason":"used"}}]}"#;
@@ -671,7 +671,7 @@ mod tests {
         let old = r#"{"clusterVersions":[{"clusterVersion":"1.33"},{"clusterVersion":"1.32"}]}"#;
         assert_eq!(judge(old).await, "EKS does not offer 1.34; it offers 1.33, 1.32");
         assert_eq!(judge(r#"{"clusterVersions":[{"clusterVersion":"1.35"}]}"#).await, "");
-        assert!(judge("no JSON").await.contains("warning: kup does not know whether EKS offers 1.34"));
+        assert!(judge("no JSON").await.contains("warning: cannot check whether EKS offers 1.34"));
 
         let group = r#"{"nodegroup":{"version":"1.32","status":"ACTIVE","amiType":"AL2_x86_64"}}"#;
         assert!(check("1.33", group, "{}", "refuse").await.unwrap_err().contains("runs Amazon Linux 2"));
@@ -701,7 +701,7 @@ mod tests {
         let karpenter = ("karpenter.sh/nodepool", "default");
         let kind = "eks.amazonaws.com/compute-type";
         for label in [karpenter, (kind, "fargate")] {
-            assert!(warning(&[label], "EXTENDED").contains("warning: Karpenter or Fargate can replace n1"));
+            assert!(warning(&[label], "EXTENDED").contains("warning: Karpenter or Fargate may replace n1"));
         }
         assert_eq!(warning(&[karpenter, (kind, "auto")], "EXTENDED"), "");
         assert_eq!(warning(&[(Part::LABEL, "web")], "EXTENDED"), "");

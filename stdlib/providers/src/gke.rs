@@ -510,7 +510,7 @@ mod tests {
         let Ok(Operation::Failed(failure)) = Part::ControlPlane.follow(&step(&fixture), "op1").await else {
             panic!()
         };
-        assert_eq!(failure.message, "operation op1 has failed: internal");
+        assert_eq!(failure.message, "operation op1 failed: internal");
     }
 
     #[tokio::test]
@@ -556,7 +556,7 @@ mod tests {
         warn_of_cluster(&step(&Fixture::default()), &cluster, &mut findings);
         let said = findings.conclude(String::new(), "").unwrap().to_string();
         assert!(
-            said.contains("warning: the release channel REGULAR") && said.contains("`sale` is in force"),
+            said.contains("warning: the release channel REGULAR") && said.contains("`sale` is active"),
             "{said}"
         );
         assert!(!said.contains("`past`"), "{said}");

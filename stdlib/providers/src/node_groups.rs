@@ -244,10 +244,10 @@ mod tests {
         fixture.cluster.put("/api/v1/nodes/n2", node);
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).excluded.push("n2".to_string());
-        let text = "2 node pools at the target; note: node pool batch was left out; note: node pool old was left out";
+        let text = "2 node pools at the target version; note: node pool batch was excluded; note: node pool old was excluded";
         let said = check(Part::NodePool, &cx).await.unwrap().to_string();
         assert!(
-            said.starts_with(text) && said.contains("warning: the old version stays on 1 node: n2 (v1.33.4)"),
+            said.starts_with(text) && said.contains("warning: the old version remains on 1 node: n2 (v1.33.4)"),
             "{said}"
         );
         // The pool has nodes, although the inventory does not contain them.
@@ -258,7 +258,7 @@ mod tests {
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).only.push("n3".to_string());
         let text =
-            "2 node pools at the target; note: node pool old was left out; note: node pool web was left out";
+            "2 node pools at the target version; note: node pool old was excluded; note: node pool web was excluded";
         assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
     }
 
@@ -272,7 +272,7 @@ mod tests {
         };
         assert_eq!(judge("batch").unwrap(), "");
         assert!(judge("bacth").unwrap_err().hint.starts_with("did you mean `batch`?"));
-        assert!(judge("training").unwrap().contains("warning: `leave` names `training`"));
+        assert!(judge("training").unwrap().contains("warning: `leave` lists `training`"));
     }
 
     #[tokio::test]
@@ -286,7 +286,7 @@ mod tests {
             async move { check(Part::NodePool, &step(&fixture)).await.map_err(|failure| failure.message) }
         };
         let well = judge(["1.34.2"; 3], "v1.34.2").await.unwrap();
-        assert_eq!(well, "3 node pools at the target; note: node pool old was left out");
+        assert_eq!(well, "3 node pools at the target version; note: node pool old was excluded");
         let empty = judge(["1.34.2", "1.33.4", "1.34.2"], "v1.34.2").await.unwrap_err();
         assert_eq!(empty, "node pool batch is 1.33.4, not 1.34.2");
         let node = judge(["1.34.2"; 3], "v1.33.4").await.unwrap_err();

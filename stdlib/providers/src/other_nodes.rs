@@ -99,10 +99,10 @@ mod tests {
         let karpenter = ("karpenter.sh/nodepool", "default");
         let kind = "eks.amazonaws.com/compute-type";
         for (labels, text) in [
-            (vec![karpenter], "warning: Karpenter can replace n1 as soon as"),
+            (vec![karpenter], "warning: Karpenter may replace n1 as soon as"),
             (vec![karpenter, (kind, "auto")], "warning: EKS Auto Mode replaces n1"),
             (vec![(kind, "fargate")], "warning: Fargate keeps the old version on n1"),
-            (vec![], "warning: kup does not upgrade self-managed nodes, which are in no node group: n1"),
+            (vec![], "warning: kup does not upgrade self-managed nodes, which belong to no node group: n1"),
         ] {
             let said = warning(&labels, "v1.33.4");
             assert!(said.contains(text), "{said}");

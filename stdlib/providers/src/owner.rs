@@ -57,7 +57,7 @@ mod tests {
             ),
         ] {
             let said = said(tags);
-            assert!(said.contains(&format!("warning: {tool} keeps its own record")), "{said}");
+            assert!(said.contains(&format!("warning: {tool} manages this cluster")), "{said}");
         }
         for tags in [json!({ "team": "shop" }), json!({ "Terraform": "false" }), Json::Null] {
             assert_eq!(said(tags), "");

@@ -172,11 +172,11 @@ mod tests {
         assert_eq!(compared("https://127.0.0.1:8443", "AAAA", "", provided()).await, "same");
         assert_eq!(
             compared("https://127.0.0.1:8443", "BBBB", "", provided()).await,
-            "the kubeconfig leads to another cluster at 127.0.0.1 than EKS cluster prod: it has another certificate authority; log in to it with `aws login`"
+            "the kubeconfig points to a different cluster at 127.0.0.1 than EKS cluster prod: its CA certificate differs; switch with `aws login`"
         );
         let nothing = compared("https://127.0.0.1:8443", "", "", provided()).await;
         assert!(
-            nothing.contains("it leads to 127.0.0.1, and EKS cluster prod is at 0123ABCD.gr7"),
+            nothing.contains("it points to 127.0.0.1, but EKS cluster prod is at 0123ABCD.gr7"),
             "{nothing}"
         );
     }
@@ -200,7 +200,7 @@ mod tests {
     async fn compares_the_versions_without_an_address() {
         let of = |minor: &str| ProviderCluster { version: minor.parse().ok(), ..ProviderCluster::default() };
         assert!(compared("", "", "", of("v1.32")).await.contains("it runs v1.33, not v1.32"));
-        assert!(compared("", "", "", of("v1.33")).await.contains("warning: nothing but its version"));
+        assert!(compared("", "", "", of("v1.33")).await.contains("warning: only the version suggests"));
     }
 
     #[test]

@@ -183,7 +183,7 @@ mod tests {
         let program = engine::inventory::Program { path: BIN.into(), unit, version: None };
         crate::testing::fixture::node(&mut cx).programs.insert("kube-apiserver".into(), program);
         let failure = perform(&InstallBinaries, &cx).await.unwrap_err();
-        assert!(failure.message.contains("does not know the flag --secure-port"), "{failure:?}");
+        assert!(failure.message.contains("does not support the flag --secure-port"), "{failure:?}");
         assert!(!fixture.sent().contains("mv -f"));
     }
 

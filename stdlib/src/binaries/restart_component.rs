@@ -60,7 +60,7 @@ impl Action for RestartComponent {
         };
         let loops = i64::try_from(is.restarts).unwrap_or(i64::MAX) - read_number(Some(handle));
         if loops > 0 || is.unit.starts_with("failed") {
-            let looping = format!("{name} on {} keeps crashing: {}", host.name, is.unit);
+            let looping = format!("{name} on {} is crash-looping: {}", host.name, is.unit);
             let failure = with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
             if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
                 load_balancer::come_back(cx, &host, name).await?;

@@ -152,7 +152,7 @@ mod tests {
         let file = ("file", Value::Path("./fix.sh".into()));
         let failure =
             RunScript.check(&Fixture::default().step(std::slice::from_ref(&file))).await.unwrap_err();
-        assert_eq!((failure.message.as_str(), failure.certain), ("there is no file /playbooks/fix.sh", true));
+        assert_eq!((failure.message.as_str(), failure.certain), ("/playbooks/fix.sh does not exist", true));
         let fixture = Fixture::default().says("sh -c test -e /fixed", "");
         let cx = fixture.step(&[file, ("unless", Value::Text("test -e /fixed".into()))]);
         assert!(matches!(RunScript.check(&cx).await, Ok(Check::Done(_))));
@@ -171,8 +171,8 @@ mod tests {
             let cx = fixture.step(&[("file", Value::Path("fix.sh".into()))]);
             let failure = RunScript.check(&cx).await.err();
             let found = failure.map(|failure| format!("{} <- {}", failure.message, failure.hint));
-            let why = "/playbooks/fix.sh has Windows line ends, which a shell reads as a part of each line \
-                       <- remove them: `perl -pi -e 's/\\r$//' '/playbooks/fix.sh'`";
+            let why = "/playbooks/fix.sh has Windows (CRLF) line endings, which break shell scripts \
+                       <- convert them: `perl -pi -e 's/\\r$//' '/playbooks/fix.sh'`";
             assert_eq!(found.as_deref(), is_refused.then_some(why), "{script:?}");
         }
     }

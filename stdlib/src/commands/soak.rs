@@ -103,7 +103,7 @@ mod tests {
         cx.timeout = Duration::from_secs(1800);
         let failure = Soak.check(&cx).await.unwrap_err();
         assert!(failure.certain);
-        assert_eq!(failure.message, "the timeout of 30m ends before the soak of 30m");
+        assert_eq!(failure.message, "the 30m timeout would expire before the 30m soak finishes");
         cx.timeout = Duration::from_secs(1801);
         assert!(matches!(Soak.check(&cx).await, Ok(Check::Needs { .. })));
     }

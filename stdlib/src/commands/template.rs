@@ -64,12 +64,12 @@ mod tests {
     #[test]
     fn a_name_without_a_value_and_a_value_without_a_place_are_errors() {
         for (text, values, wrong) in [
-            ("a\n${B}", &[][..], "line 2 has `${B}`, and `values` has no `B`"),
+            ("a\n${B}", &[][..], "line 2 uses `${B}`, but `values` does not set `B`"),
             ("a\n${B", &["B=1"], "line 2 has a `${` without its `}`"),
             ("${B\npassword=x\n${B}", &["B=1"], "line 1 has a `${` without its `}`"),
-            ("${A}", &["A=1", "B=2"], "`values` has `B`, and the text has no `${B}`"),
-            ("${A}", &["A=1", "A=2"], "`A` has two values"),
-            ("${A}", &["A"], "`A` is not a value with a name, such as `PORT=8080`"),
+            ("${A}", &["A=1", "B=2"], "`values` sets `B`, but the content does not use `${B}`"),
+            ("${A}", &["A=1", "A=2"], "`A` is set twice"),
+            ("${A}", &["A"], "`A` is not a NAME=VALUE pair, such as `PORT=8080`"),
         ] {
             assert_eq!(filled(text, values), Err(wrong.to_string()));
         }

@@ -88,7 +88,7 @@ mod tests {
         for wanted in [
             Reason::from("exit code 0").because("exit code 1: CREATING"),
             Reason::from("exit code 0").because("exit code 3"),
-            Reason::from("waiting for n1 to answer")
+            Reason::from("waiting for n1 to respond")
                 .awaiting(engine::problem::Awaited::Host)
                 .blaming(Culprit::node("n1").down()),
             Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
@@ -101,7 +101,7 @@ mod tests {
     #[tokio::test]
     async fn refuses_to_wait_without_a_pause() {
         let failure = WaitUntil.check(&step(&Fixture::default(), 0)).await.unwrap_err();
-        assert_eq!(failure.message, "`every=0s` would run the command without a pause");
+        assert_eq!(failure.message, "`every=0s` would run the command in a busy loop");
     }
 
     #[tokio::test]

@@ -244,7 +244,7 @@ mod tests {
             assert_eq!(was, Some((old, "640 app:adm\n".into())));
 
             let cx = step(&cluster, &[("text", text("port = 80\n"))]);
-            let before = undo_state(&cx, ("other content", "")).await;
+            let before = undo_state(&cx, ("different content", "")).await;
             // A repeated attempt must not keep the new file instead of the old one.
             for _ in 0..2 {
                 WriteFile.start(&cx, &before).await.unwrap();
@@ -332,7 +332,7 @@ mod tests {
             huge.as_file().set_len(200 << 20).unwrap();
             let cx = step(&cluster, &[("from", Value::Path(huge.path().display().to_string()))]);
             let failure = WriteFile.check(&cx).await.unwrap_err();
-            assert!(failure.certain && failure.message.contains("larger than 64 MiB"), "{failure:?}");
+            assert!(failure.certain && failure.message.contains("exceeds the 64 MiB limit"), "{failure:?}");
         });
     }
 
@@ -350,7 +350,7 @@ mod tests {
             let failure = WriteFile.check(&step(&cluster, &[from, ("values", values(&["P=80"]))])).await;
             assert_eq!(
                 failure.unwrap_err().message,
-                "/playbooks/app.conf: line 1 has `${PORT}`, and `values` has no `PORT`"
+                "/playbooks/app.conf: line 1 uses `${PORT}`, but `values` does not set `PORT`"
             );
         });
     }
@@ -361,22 +361,22 @@ mod tests {
             let content = ("text", text("a"));
             let secret = ("secret", Value::Secret(dsl::value::Secret::Env("TOKEN".into())));
             for (args, wrong) in [
-                (vec![], "the content must come from one place"),
-                (vec![content.clone(), secret], "the content must come from one place"),
+                (vec![], "the content needs exactly one source"),
+                (vec![content.clone(), secret], "the content needs exactly one source"),
                 (
                     vec![content.clone(), ("from", Value::Path("x".into()))],
-                    "the content must come from one place",
+                    "the content needs exactly one source",
                 ),
-                (vec![("from", Value::Path("x".into()))], "there is no file /playbooks/x"),
+                (vec![("from", Value::Path("x".into()))], "/playbooks/x does not exist"),
                 (
                     vec![("text", text("${A}")), ("values", texts(&["B=1".into()]))],
-                    "`text`: line 1 has `${A}`, and `values` has no `A`",
+                    "`text`: line 1 uses `${A}`, but `values` does not set `A`",
                 ),
-                (vec![content.clone(), ("mode", text("rw"))], "`rw` is not the mode of a file"),
-                (vec![content.clone(), ("owner", text("app"))], "`app` is not a user with a group"),
+                (vec![content.clone(), ("mode", text("rw"))], "`rw` is not a valid file mode"),
+                (vec![content.clone(), ("owner", text("app"))], "`app` is not in the form USER:GROUP"),
                 (
                     vec![content.clone(), ("path", text("app.conf"))],
-                    "`app.conf` is not the full path of a file",
+                    "`app.conf` is not an absolute file path",
                 ),
                 (vec![content.clone(), ("path", text("/etc"))], "/etc on n1 is a directory"),
             ] {

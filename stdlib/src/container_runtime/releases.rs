@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(goal("containerd://1.7.27", "auto", "v1.37"), "2.2");
         assert_eq!(goal("containerd://2.2.3", "auto", "v1.37"), "2.2.3");
         assert_eq!(goal("containerd://1.7.27", "auto", "v1.35"), "1.7.27");
-        assert_eq!(goal("containerd://1.7.27", "2", "v1.35"), "`2` is not a release of containerd");
+        assert_eq!(goal("containerd://1.7.27", "2", "v1.35"), "`2` is not a valid containerd version");
     }
 
     #[test]

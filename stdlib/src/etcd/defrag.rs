@@ -103,7 +103,7 @@ mod tests {
         let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Transient, "a member of etcd is still 20000 entries behind")
+            (Class::Transient, "an etcd member is still 20000 entries behind")
         );
         assert!(!fixture.sent().contains("defrag\n"));
     }
@@ -112,7 +112,7 @@ mod tests {
     async fn refuses_the_leader_of_several_members() {
         let fixture = member(1, 8192);
         let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Final, "the member of n1 leads"));
+        assert_eq!((failure.class, failure.message.as_str()), (Class::Final, "n1 is the etcd leader"));
         assert!(!fixture.sent().contains("defrag\n"));
     }
 }

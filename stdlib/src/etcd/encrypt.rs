@@ -129,16 +129,16 @@ mod tests {
         }
         assert!(decrypt(&content, other.to_string().expose_secret()).is_err());
         assert!(decrypt(&content[..content.len() - 1], first.to_string().expose_secret()).is_err());
-        assert_eq!(decrypt(&content, "hunter2").unwrap_err(), "this is not a secret key of age");
+        assert_eq!(decrypt(&content, "hunter2").unwrap_err(), "not an age private key");
     }
 
     #[tokio::test]
     async fn an_empty_list_does_not_encrypt_and_a_secret_key_is_refused() {
         assert!(seal(&[]).unwrap().is_none());
         let wrong = seal(&["age1nope".to_string()]).err().unwrap();
-        assert!(wrong.message.starts_with("`age1nope` is not a public key of age"), "{}", wrong.message);
+        assert!(wrong.message.starts_with("`age1nope` is not an age public key"), "{}", wrong.message);
         assert!(wrong.certain, "a plan is blocked");
         let secret = Identity::generate().to_string().expose_secret().to_string();
-        assert_eq!(seal(&[secret]).err().unwrap().message, "`encrypt_to` holds a secret key");
+        assert_eq!(seal(&[secret]).err().unwrap().message, "`encrypt_to` contains a private key");
     }
 }

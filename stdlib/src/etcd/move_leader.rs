@@ -147,6 +147,6 @@ mod tests {
     async fn does_nothing_if_the_member_does_not_lead() {
         let fixture = three(255);
         let said = perform(&EtcdMoveLeader, &fixture.step(&[])).await.unwrap();
-        assert_eq!(said.as_text(), Some("the member of n1 does not lead"));
+        assert_eq!(said.as_text(), Some("n1 is not the etcd leader"));
     }
 }

@@ -148,9 +148,9 @@ mod tests {
         let mut damaged = good.clone();
         damaged[100] ^= 1;
         let two_hashes = [&good[..], &Sha256::digest(&good)[..]].concat();
-        let cause = "/playbooks/s.db on this machine cannot be restored: it does not end with the hash";
+        let cause = "/playbooks/s.db on this machine cannot be restored: its integrity hash is missing or wrong";
         for (content, message) in [
-            (None, "there is no snapshot /playbooks/s.db on this machine"),
+            (None, "snapshot /playbooks/s.db does not exist on this machine"),
             (Some(&b""[..]), "/playbooks/s.db on this machine cannot be restored: it is empty"),
             (Some(&good[..4096]), cause),
             (Some(&good[..2048]), cause),
@@ -209,10 +209,10 @@ mod tests {
         };
         assert_eq!(read(&with_key(&sealed, &own)).await.unwrap(), snapshot());
         let wrong = read(&with_key(&sealed, &other)).await.unwrap_err();
-        assert!(wrong.message.starts_with("`key` does not decrypt /playbooks/s.db.age on this machine"));
+        assert!(wrong.message.starts_with("`key` cannot decrypt /playbooks/s.db.age on this machine"));
         assert!(read(&with_key(&sealed[..sealed.len() - 1], &own)).await.is_err(), "it is truncated");
         let damaged = read(&with_key(&seal(b"kind: Pod\n"), &own)).await.unwrap_err();
-        assert!(damaged.message.contains("does not end with the hash of its data"), "{damaged:?}");
+        assert!(damaged.message.contains("integrity hash is missing or wrong"), "{damaged:?}");
         // A plan cannot read the key, but it notices that there is none.
         let mut cx = with_key(&sealed, &own);
         cx.secrets = Arc::new(Secrets::closed());

@@ -294,23 +294,23 @@ mod tests {
     #[test]
     fn reports_a_pinned_release_that_kubeadm_cannot_start() {
         assert_eq!(pinned("3.5.24", "3.5.24-0", "v1.33.4").unwrap(), "well");
-        assert!(pinned("3.5.24", "3.5.24-0", "v1.35.4").unwrap().contains("although v1.35 comes with 3.6"));
+        assert!(pinned("3.5.24", "3.5.24-0", "v1.35.4").unwrap().contains("but v1.35 ships 3.6"));
         let text = pinned("3.5.24", "3.5.24-0", "v1.36.1").unwrap_err();
         assert!(
             text.starts_with(
-                "the ClusterConfiguration keeps etcd at 3.5.24-0, and kubeadm needs 3.6.0 since v1.36"
+                "the ClusterConfiguration pins etcd to 3.5.24-0, but kubeadm requires 3.6.0 since v1.36"
             ),
             "{text}"
         );
         assert!(
-            pinned("3.5.10", "3.5.10-0", "v1.31.2").unwrap_err().contains("kubeadm needs 3.5.11 since v1.31")
+            pinned("3.5.10", "3.5.10-0", "v1.31.2").unwrap_err().contains("kubeadm requires 3.5.11 since v1.31")
         );
         assert!(pinned("3.5.16", "3.6.5-0", "v1.34.2").unwrap_err().contains("should be at 3.5.20"));
     }
 
     #[test]
     fn a_single_member_cannot_skip_a_minor_either() {
-        assert!(check("3.5.24", 1, "v1.37.1").unwrap_err().contains("etcd goes up by one minor at a time"));
+        assert!(check("3.5.24", 1, "v1.37.1").unwrap_err().contains("etcd must be upgraded one minor version at a time"));
         assert_eq!(check("3.6.8", 1, "v1.37.1").unwrap(), "well");
     }
 
@@ -320,7 +320,7 @@ mod tests {
         assert!(check("3.5.4", 1, "").unwrap().starts_with("well; warning: etcd 3.5.4: a member that stops"));
         assert_eq!(check("3.5.24", 3, "").unwrap(), "well");
         assert_eq!(check("3.4.23", 3, "v1.33.2").unwrap(), "well");
-        assert!(check("3.8.0", 1, "").unwrap().contains("kup's table of etcd ends with 3.7"));
+        assert!(check("3.8.0", 1, "").unwrap().contains("kup's etcd data table only covers versions up to 3.7"));
     }
 
     #[test]
@@ -366,9 +366,9 @@ mod tests {
             ("v1.32.11+1", "v1.33.12+1", "v1.32.11+k3s3"),
         ] {
             let text = bundled([from; 3], to).unwrap_err();
-            assert!(text.contains(&format!("should be at {first} before")), "{text}");
+            assert!(text.contains(&format!("should be upgraded to {first} before")), "{text}");
             assert!(text.contains(&format!("`--set target={first}`")), "{text}");
-            assert!(text.contains("not later than v1.33.10"), "{text}");
+            assert!(text.contains("up to v1.33.10"), "{text}");
         }
         for (from, to) in [
             ("v1.33.7+3", "v1.34.3+1"),
@@ -388,14 +388,14 @@ mod tests {
     #[test]
     fn a_newer_server_can_have_the_older_etcd() {
         let text = bundled(["v1.32.13+1", "v1.33.4+1", "v1.32.4+1"], "v1.33.13+1").unwrap_err();
-        assert!(text.starts_with("the servers run v1.33.4+k3s1, and should be at v1.33.7+k3s3"), "{text}");
+        assert!(text.starts_with("the servers run v1.33.4+k3s1, and should be upgraded to v1.33.7+k3s3"), "{text}");
     }
 
     #[test]
     fn k3s_and_rke2_servers_get_a_warning_before_etcd_3_7() {
         let text = bundled(["v1.36.1+1"; 3], "v1.37.1+1").unwrap();
         assert!(
-            text.contains("warning: the servers run v1.36.1+k3s1, and should be at v1.36.2+k3s1"),
+            text.contains("warning: the servers run v1.36.1+k3s1, and should be upgraded to v1.36.2+k3s1"),
             "{text}"
         );
     }

@@ -339,7 +339,7 @@ mod tests {
             "LoadState=loaded\nActiveState=active\nSubState=exited\nResult=success\nExecMainCode=1\nExecMainStatus=0\n",
         );
         let said = perform(&EtcdRestore, &cx).await.unwrap();
-        assert_eq!(said.as_text(), Some("the old data are in /var/lib/etcd/member.kup-r1"));
+        assert_eq!(said.as_text(), Some("the old data is in /var/lib/etcd/member.kup-r1"));
         let sent = fixture.sent();
         assert!(sent.contains(RESTORE), "{sent}");
         let at = |what: &str| sent.find(what).unwrap_or_else(|| panic!("{what}\n{sent}"));
@@ -357,7 +357,7 @@ mod tests {
         let cx = step(&fixture);
         let fixture = fixture.says("systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus", "LoadState=not-found\n");
         let failure = perform(&EtcdRestore, &cx).await.unwrap_err();
-        assert_eq!(failure.message, "etcd still runs on n1");
+        assert_eq!(failure.message, "etcd is still running on n1");
         assert!(!fixture.sent().contains("mv "));
     }
 
@@ -367,7 +367,7 @@ mod tests {
         let fixture = fixture.says("etcdutl version", "etcdutl version: 3.5.24\n");
         let mut cx = step(&fixture);
         let failure = EtcdRestore.check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "there is no snapshot /playbooks/s.db on this machine");
+        assert_eq!(failure.message, "snapshot /playbooks/s.db does not exist on this machine");
         assert!(failure.certain, "the plan must be blocked");
         let mut inventory = (*cx.inventory).clone();
         let first = inventory.nodes[0].clone();

@@ -243,6 +243,6 @@ mod tests {
         assert!(!stopped.sent().contains("mv"));
         let nowhere = Fixture::default().says(LS, "").says(LS_STOPPED, "").says(PS, "");
         let failure = perform(&StaticPods::Stop, &nowhere.step(&[pods()])).await.unwrap_err();
-        assert_eq!(failure.message, "n1 has no manifest of etcd");
+        assert_eq!(failure.message, "n1 has no etcd manifest");
     }
 }

@@ -159,13 +159,13 @@ mod tests {
     #[test]
     fn a_chain_has_the_line_once() {
         let of = |message: &str, output: &str| chain(&Failure::last(message).with_output(output)).to_string();
-        assert_eq!(of("exit code 1", "Error: no pool\nUsage:"), "exit code 1 <- its output: no pool");
-        assert_eq!(of("exit code 1", "one\ntwo\n\n"), "exit code 1 <- its output: two");
+        assert_eq!(of("exit code 1", "Error: no pool\nUsage:"), "exit code 1 <- output: no pool");
+        assert_eq!(of("exit code 1", "one\ntwo\n\n"), "exit code 1 <- output: two");
         assert_eq!(of("`lb`: no pool", "Error: no pool\nUsage:"), "`lb`: no pool");
         assert_eq!(of("exit code 1", ""), "exit code 1");
         assert_eq!(
             of("exit code 1", "Error: no pool:\n  web\nbye"),
-            "exit code 1 <- its output: no pool: web"
+            "exit code 1 <- output: no pool: web"
         );
     }
 }

@@ -97,7 +97,7 @@ mod tests {
     #[tokio::test]
     async fn a_newer_file_is_named() {
         let found = checked(true, "900 /usr/bin/app\n1002 /etc/default/app\n").await;
-        assert_eq!(found, needs("/etc/default/app is newer than the process", "restarted"));
+        assert_eq!(found, needs("/etc/default/app changed after the process started", "restarted"));
     }
 
     #[tokio::test]

@@ -170,7 +170,7 @@ mod tests {
         ] {
             let failure =
                 explained(error, "kubelet.service: Scheduled restart job, restart counter is at 5.");
-            assert_eq!(failure.message, "no kubelet <- its last error: \"Failed to start ContainerManager\"");
+            assert_eq!(failure.message, "no kubelet <- last error: \"Failed to start ContainerManager\"");
             assert!(!failure.output.contains("mirror pod"), "{}", failure.output);
         }
     }
@@ -207,7 +207,7 @@ mod tests {
                      kubelet.service: Control process exited, code=exited, status=1/FAILURE\n\
                      kubelet.service: Failed with result 'exit-code'.\nFailed to start kubelet.service.\n";
         let failure = explain(Failure::transient("no kubelet"), "kubelet", &format!("{old}{start}"));
-        assert_eq!(cause::chain(&failure), "no kubelet <- its last error: this kubelet is not approved");
+        assert_eq!(cause::chain(&failure), "no kubelet <- last error: this kubelet is not approved");
 
         let failure = explain(
             Failure::transient("no kubelet"),

@@ -208,20 +208,20 @@ mod tests {
     #[test]
     fn rejects_invalid_hosts() {
         for (text, why) in [
-            ("", "names no host"),
-            ("[[host]]\nname = \"local\"", "no node may be called `local`"),
+            ("", "lists no hosts"),
+            ("[[host]]\nname = \"local\"", "the node name `local` is reserved"),
             ("[[host]]\nname = \"w1\"\n[[host]]\nname = \"w1\"", "appears twice"),
             (
                 "[[host]]\nname = \"w1\"\nssh = \"a@b\"\n[[host]]\nname = \"w2\"\nssh = \"a@b\"",
-                "hosts `w1` and `w2` are one machine",
+                "hosts `w1` and `w2` have the same SSH destination",
             ),
             (
                 "[[host]]\nname = \"w1\"\n[[host]]\nname = \"w2\"\nssh = \"w1\"",
-                "`w1` and `w2` are one machine",
+                "`w1` and `w2` have the same SSH destination",
             ),
-            ("[[host]]\nname = \"W1;id\"", "cannot be the name"),
-            ("[[host]]\nname = \"\"", "cannot be the name"),
-            ("[[host]]\nname = \"w1\"\nssh = \"-oProxyCommand=id\"", "not a destination for ssh"),
+            ("[[host]]\nname = \"W1;id\"", "is not a valid node name"),
+            ("[[host]]\nname = \"\"", "is not a valid node name"),
+            ("[[host]]\nname = \"w1\"\nssh = \"-oProxyCommand=id\"", "not a valid SSH destination"),
             ("[[host]]\nname = \"w1\"\nrole = \"worker\"", "unknown field `role`"),
             ("[[host]]\nname = \"w1\"\nroles = [\"master\"]", "unknown variant `master`"),
             ("[[host]]\nname = \"w1\"\nlabels = { a = \"hunter2;id\" }", "the label `a` of host `w1`"),
@@ -231,7 +231,7 @@ mod tests {
             ("[[host]]\nname = \"w1\"\nsudo_password = hunter2", "line 3"),
             (
                 "[[host]]\nname = \"w1\"\nsudo_password = \"hunter2\"",
-                "the password itself is never in a file of hosts",
+                "a hosts file must not contain a plain-text password",
             ),
         ] {
             let error = parse(text).unwrap_err().to_string();

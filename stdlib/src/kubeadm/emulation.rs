@@ -222,7 +222,7 @@ mod tests {
         check_servers(&kube, &same, before(&same)).await.unwrap();
         for (target, oldest) in [(&next, before(&next)), (&same, same.minor())] {
             let failure = check_servers(&kube, target, oldest).await.unwrap_err();
-            assert!(failure.message.contains("n1 is v1.34.4, but it behaves like v1.33"), "{failure:?}");
+            assert!(failure.message.contains("v1.34.4 on n1 emulates v1.33"), "{failure:?}");
             assert!(failure.hint.contains("--set target=v1.34.4"), "{failure:?}");
         }
     }

@@ -94,9 +94,9 @@ mod tests {
     fn names_the_variables_and_the_releases_that_know_a_version() {
         let minor = told("v1.33.4", "v1.34.4");
         assert!(minor.contains("`kube_version: 1.34.4`") && minor.contains("etcd_version"), "{minor}");
-        assert!(minor.contains("know it: v2.31.0.") && !minor.contains("cannot skip"), "{minor}");
+        assert!(minor.contains("support it: v2.31.0.") && !minor.contains("cannot skip"), "{minor}");
         let patch = told("v1.33.4", "v1.33.12");
-        assert!(patch.contains("No release until") && !patch.contains("etcd_version"), "{patch}");
+        assert!(patch.contains("No release as of") && !patch.contains("etcd_version"), "{patch}");
         assert!(told("v1.30.4", "v1.31.2").contains("points kube-proxy to the first control plane node"));
         assert!(warnings(&Inventory::default(), &"v1.34.4".parse().unwrap()).is_empty());
     }

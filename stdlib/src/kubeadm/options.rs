@@ -260,7 +260,7 @@ mod tests {
         };
         assert_eq!(
             skip("addon", Upgrade::Apply, "v1.31").unwrap_err(),
-            "`kubeadm upgrade apply` can skip the phase addon since v1.32, and this is v1.31"
+            "`kubeadm upgrade apply` can skip the addon phase only since v1.32, but this is v1.31"
         );
         assert_eq!(skip("kubelet-config", Upgrade::Node, "v1.31").unwrap(), "--skip-phases=kubelet-config");
         assert_eq!(
@@ -268,8 +268,8 @@ mod tests {
             "`kubeadm upgrade` has no phase `kubeproxy`"
         );
         assert_eq!(skip("new", Upgrade::Apply, "v1.39").unwrap(), "--skip-phases=new");
-        assert!(skip("control-plane", Upgrade::Node, "v1.34").unwrap_err().contains("does not upgrade"));
-        assert_eq!(skip("a,b", Upgrade::Node, "v1.34").unwrap_err(), "`a,b` is not one name");
+        assert!(skip("control-plane", Upgrade::Node, "v1.34").unwrap_err().contains("cannot upgrade"));
+        assert_eq!(skip("a,b", Upgrade::Node, "v1.34").unwrap_err(), "`a,b` is not a single name");
     }
 
     #[tokio::test]

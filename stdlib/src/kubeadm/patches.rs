@@ -212,10 +212,10 @@ mod tests {
         assert_eq!(all.ignored, ["/p/apiserver.yaml", "/p/etcd.yml"]);
         assert_eq!(all.patches.len(), 1);
         let why = Patches::parse("/p", "/p/etcd+mrge.yaml:a: 1\n").unwrap_err();
-        assert_eq!(why, "the patch etcd+mrge.yaml has an unknown kind: it must be json, merge or strategic");
+        assert_eq!(why, "the patch etcd+mrge.yaml has an unknown type: use json, merge or strategic");
         let lost = "- op: remove\n  path: /spec/nothing\n";
         let shown: String = lost.lines().map(|line| format!("/p/etcd+json.yaml:{line}\n")).collect();
         let why = Patches::parse("/p", &shown).unwrap().apply("etcd", &mut pod()).unwrap_err();
-        assert_eq!(why, "/p/etcd+json.yaml does not fit what kubeadm writes for etcd");
+        assert_eq!(why, "/p/etcd+json.yaml does not apply to what kubeadm generates for etcd");
     }
 }

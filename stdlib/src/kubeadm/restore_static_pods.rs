@@ -247,10 +247,10 @@ mod tests {
         let fixture =
             node().says("ls -A /etc/kubernetes/tmp", "kubeadm-backup-manifests-2026-02-01-10-00-00\n");
         let failure = RestoreStaticPods.check(&fixture.step(&to("v1.33.5"))).await.unwrap_err();
-        assert!(failure.message.contains("no manifests of v1.33.5"), "{failure:?}");
+        assert!(failure.message.contains("no v1.33.5 manifests"), "{failure:?}");
         let none =
             node().ends("ls -A /etc/kubernetes/tmp", 2, "", "ls: cannot access: No such file or directory\n");
         let failure = RestoreStaticPods.check(&none.step(&to("v1.33.4"))).await.unwrap_err();
-        assert!(failure.hint.contains("this node cannot go back"), "{failure:?}");
+        assert!(failure.hint.contains("this node cannot be downgraded"), "{failure:?}");
     }
 }

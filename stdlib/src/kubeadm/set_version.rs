@@ -125,7 +125,7 @@ mod tests {
             assert_eq!(now(), image);
         }
         let said = perform(&SetProxyVersion, &Fixture::default().step(&to())).await.unwrap();
-        assert_eq!(said.as_text(), Some("there is no kube-proxy: a network plugin replaces it"));
+        assert_eq!(said.as_text(), Some("there is no kube-proxy: the CNI plugin replaces it"));
     }
 
     #[tokio::test]

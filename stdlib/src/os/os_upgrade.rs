@@ -128,15 +128,15 @@ mod tests {
         let failure =
             async |fixture: Fixture| perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err().message;
         let upgrade = |stderr| Fixture::default().says(ASK, OPENSSL).ends(UPGRADE, 100, "", stderr);
-        assert_eq!(failure(upgrade("broken")).await, "the upgrade ended with exit code 100");
+        assert_eq!(failure(upgrade("broken")).await, "the upgrade failed with exit code 100");
         assert_eq!(failure(upgrade("No space left on device")).await, "the upgrade: the node's disk is full");
         let question = Fixture::default().ends(ASK, 100, "", "broken");
-        assert_eq!(failure(question).await, "`apt-get` ended with exit code 100");
+        assert_eq!(failure(question).await, "`apt-get` failed with exit code 100");
 
         let cx = Fixture::default().step(&[]);
         let progress = background::started(&cx, &Value::None, &Host::of(&cx).unwrap(), WHAT);
         let Progress::Pending { reason, .. } = progress else { panic!() };
-        assert_eq!(reason.to_string(), "the upgrade runs");
+        assert_eq!(reason.to_string(), "the upgrade is running");
     }
 
     #[tokio::test]
@@ -150,7 +150,7 @@ mod tests {
     #[tokio::test]
     async fn does_nothing_without_updates() {
         let check = OsUpgrade.check(&Fixture::default().says(ASK, "").step(&[])).await;
-        assert_eq!(check, Ok(Check::Done("no package of n1 waits for an update".into())));
+        assert_eq!(check, Ok(Check::Done("n1 has no pending package updates".into())));
         let mut cx =
             Fixture::default().says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", "").step(&[]);
         fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
@@ -165,9 +165,9 @@ mod tests {
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
-            "it would bring kubelet to another version, too, because nothing holds them"
+            "the OS update would also change the version of kubelet, because they are not held"
         );
-        assert_eq!(failure.hint, "hold them there: apt-mark hold kubelet");
+        assert_eq!(failure.hint, "hold them on the node: apt-mark hold kubelet");
         assert!(!fixture.sent().contains(UPGRADE));
         let asks = "dnf -q repoquery --upgrades --qf %{name} %{version}\\n";
         let locks = "dnf -q versionlock list --disablerepo=*";
@@ -219,7 +219,7 @@ mod tests {
         let failure = OsUpgrade.check(&fixture.step(&[("script", script)])).await.unwrap_err();
         assert_eq!(
             (failure.message.as_str(), failure.certain),
-            ("there is no file /playbooks/patch.sh", true)
+            ("/playbooks/patch.sh does not exist", true)
         );
     }
 
@@ -280,7 +280,7 @@ mod tests {
             text.contains("warning: n1 is locked") && text.ends_with("`--set release=2023.12.20261012`"),
             "{text}"
         );
-        assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "no package of n1 waits for an update");
+        assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "n1 has no pending package updates");
         assert_eq!(upgraded(amazon, &latest).await, "{packages: 1, kernel: true, reboot: true}");
         assert!(fixture.sent().contains(upgrade));
     }

@@ -348,7 +348,7 @@ mod tests {
             found(&[("/etc/apt/sources.list.d/a.list", off)], PackageManager::Apt).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "n1 has the package repository of Kubernetes switched off, in /etc/apt/sources.list.d/a.list line 1"
+            "n1 has its Kubernetes package repository disabled, in /etc/apt/sources.list.d/a.list line 1"
         );
     }
 
@@ -361,7 +361,7 @@ mod tests {
         let failure = found(&two, PackageManager::Apt).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "n1 names 2 package repositories of Kubernetes, in /etc/apt/sources.list.d/k8s.list line 1 and \
+            "n1 has 2 Kubernetes package repositories, in /etc/apt/sources.list.d/k8s.list line 1 and \
              /etc/apt/sources.list.d/kubernetes.sources line 1"
         );
         let twice = LINE.to_string() + "\n" + LINE;

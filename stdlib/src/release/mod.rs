@@ -305,7 +305,7 @@ mod tests {
         let dated = Dated { known_until: Date::constant(2026, 12, 20), newest: "v1.37".parse().unwrap() };
         assert_eq!(dated.note("x", "v1.37".parse().unwrap()), None);
         let note = dated.note("x", "v1.38".parse().unwrap()).unwrap();
-        assert_eq!(note, "kup's table of x ends before v1.38 (2026-12-20)");
+        assert_eq!(note, "kup's data table of x does not cover v1.38 (2026-12-20)");
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The dated tables: facts that age faster than the program, such as bad releases and removed flags. Each table is built
 //! in, and a file with the same name and a newer date can replace it for this process.
+//!
+//! A new table needs `known_until`, a `table!`, and an entry in `ALL`.
 
 mod moved_rows;
 
@@ -287,7 +289,7 @@ mod tests {
         for (text, cause) in [
             (new.replace("\"refuse\"", "\"never\""), "unknown variant `never`"),
             (new.replace("known_until", "until"), "missing field `known_until`"),
-            (format!("{new}\n[[relase]]\n"), "does not know the key `relase`"),
+            (format!("{new}\n[[relase]]\n"), "does not support the key `relase`"),
             (format!("{new}\n[[release"), "line "),
         ] {
             let error = read(&[&text]).unwrap_err().message;

@@ -94,7 +94,7 @@ async fn a_simulation_does_not_hide_a_real_run_that_has_not_ended() {
         .exits(0)
         .prints(&real)
         .prints("state: paused")
-        .says("is simulated, so kup shows the real run");
+        .says("is simulated, so kup shows the unfinished real run");
     kup.run("report").prints(&real);
     // The user can mean either run.
     for verb in ["resume", "rollback"] {

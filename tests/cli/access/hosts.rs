@@ -101,8 +101,8 @@ fn all_unreachable_hosts_are_reported_together() {
         return;
     }
     let ran = run(&kup, "marks.kup").exits(8);
-    let ran = ran.says("cannot reach a, b: ").says("hint: try `ssh -F ssh/config a true` from here");
-    ran.says("`--without a` leaves a worker out");
+    let ran = ran.says("cannot reach a, b: ").says("hint: try `ssh -F ssh/config a true` from this machine");
+    ran.says("`--without a` excludes a worker");
     assert!(!kup.path("marks").exists() && !kup.state().join("runs").exists());
 }
 
@@ -138,8 +138,8 @@ fn an_unreachable_host_can_be_left_out() {
     let config = fs::read_to_string(kup.path("ssh/config")).unwrap();
     let away = format!("Host z\n HostName 127.0.0.1\n Port {CLOSED_PORT}\n");
     let kup = kup.with("ssh/config", away + &config);
-    run(&kup, "touch.kup").exits(8).says("cannot reach z: ").says("`--without z` leaves a worker out");
-    let plan = kup.run(&format!("plan touch.kup {OPTIONS} --without z")).exits(0).prints("left out: z");
+    run(&kup, "touch.kup").exits(8).says("cannot reach z: ").says("`--without z` excludes a worker");
+    let plan = kup.run(&format!("plan touch.kup {OPTIONS} --without z")).exits(0).prints("excluded: z");
     plan.says("next: kup run touch.kup --without z --hosts hosts.toml --ssh-config ssh/config --plan ");
     let ran = kup
         .run(&format!("run touch.kup --yes {OPTIONS} --without z"))
@@ -169,19 +169,19 @@ fn a_killed_run_can_be_resumed_and_rolled_back() {
 
     // A second run is refused. The message names the run that holds the lock.
     let ran = run(&kup, "slow.kup").exits(7);
-    let ran = ran.says("holds the lock of this cluster since 20").says("hint: check it with `kup status`");
+    let ran = ran.says("` since 20").says("hint: check that run with `kup status`");
     ran.says(&run_id(&kup)).says(&format!("process {}", child.id()));
     kup.run("status").exits(0).prints("state: running");
     kup.run("runs").exits(0).prints("running");
-    kup.run("resume --yes").exits(7).says("another kup works on run");
+    kup.run("resume --yes").exits(7).says("is in use by another kup process");
 
     child.kill().unwrap();
     child.wait().unwrap();
     fs::write(kup.path("go"), "").unwrap();
     let status = kup.run("status").exits(0).prints("state: interrupted while running");
-    status.prints("was running; its node will be asked").prints(&format!("kup resume {}", run_id(&kup)));
+    status.prints("was running; kup will get the result from the node").prints(&format!("kup resume {}", run_id(&kup)));
     kup.run("runs").exits(0).prints("interrupted");
-    kup.run("resume --ssh-config ssh/config").exits(2).says("look at `kup status` first");
+    kup.run("resume --ssh-config ssh/config").exits(2).says("review `kup status` first");
     kup.run("resume --yes --ssh-config ssh/config").exits(0).says("done: 2 changes");
     assert!(kup.path("done-a").exists() && kup.path("done-b").exists());
 
@@ -211,7 +211,7 @@ fn a_run_is_not_resumed_on_another_machine_with_the_same_name() {
     fs::write(kup.path("go"), "").unwrap();
     fs::write(kup.path("id"), "4567\n").unwrap();
     let ran = kup.run("resume --yes --ssh-config ssh/config").exits(8);
-    let ran = ran.says("ssh a reaches another machine than node a of run");
+    let ran = ran.says("ssh a does not reach the machine that was node a in run");
     ran.says(&format!("kup resume {} --without a --ssh-config ssh/config", run_id(&kup)));
     fs::write(kup.path("id"), "0123\n").unwrap();
     kup.run("resume --yes --ssh-config ssh/config").exits(0).says("done: 2 changes");
@@ -220,13 +220,13 @@ fn a_run_is_not_resumed_on_another_machine_with_the_same_name() {
     run(&kup, "only.kup").exits(3);
     fs::write(kup.path("id"), "4567\n").unwrap();
     let ran = kup.run("resume --yes --ssh-config ssh/config").exits(8);
-    ran.says("if a machine was replaced, start a new run: it checks each step again");
+    ran.says("if a machine was replaced, start a new run, which checks every step again");
 }
 
 #[test]
 fn after_ctrl_c_running_steps_finish() {
     interrupted(&["INT"], |kup, ran| {
-        ran.says("stopping: no new steps start")
+        ran.says("stopping: ")
             .says("after 1 change ")
             .says("next: kup resume ")
             .says(" --ssh-config ssh/config\n");
@@ -237,7 +237,7 @@ fn after_ctrl_c_running_steps_finish() {
 #[test]
 fn after_sigterm_running_steps_finish() {
     interrupted(&["TERM"], |kup, ran| {
-        ran.says("stopping: no new steps start").says("after 1 change ");
+        ran.says("stopping: ").says("after 1 change ");
         assert!(kup.path("done-a").exists() && !kup.path("begun-b").exists());
     });
 }
@@ -245,7 +245,7 @@ fn after_sigterm_running_steps_finish() {
 #[test]
 fn a_second_ctrl_c_cancels_running_steps() {
     interrupted(&["INT", "INT"], |_, ran| {
-        ran.says("cancelling the running steps where that is safe").says("after 0 changes");
+        ran.says("canceling running steps where safe").says("after 0 changes");
     });
 }
 
@@ -292,7 +292,7 @@ on failure { rollback }
 "#;
     let kup = with_playbook(Kup::new(), "fails.kup", text);
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
-    run(&kup, "fails.kup").exits(5).prints("b failed").says("failed, and rolled back");
+    run(&kup, "fails.kup").exits(5).prints("b failed").says("failed and rolled back");
     assert_eq!(fs::read_to_string(kup.path("tries")).unwrap(), "x\nx\nundone\n");
     assert!(!kup.path("mark").exists());
     kup.run("status").exits(0).prints("undone");
@@ -307,7 +307,7 @@ fn a_long_command_without_systemd_fails_with_a_hint() {
     let kup = with_playbook(Kup::new(), "long.kup", text);
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     run(&kup, "long.kup").exits(3).prints("systemd");
-    kup.run("status").exits(0).prints("leave out `long`");
+    kup.run("status").exits(0).prints("remove `long`");
 }
 
 #[test]

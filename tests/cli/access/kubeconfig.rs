@@ -48,7 +48,7 @@ fn an_invalid_kubeconfig_is_reported_with_a_hint() {
         .with("plugin", NOWHERE.replace("http://", "https://").replace("token: canary-b1f5", "exec: {command: no-such-plugin, apiVersion: client.authentication.k8s.io/v1, interactiveMode: Never}"))
         .with("dangling", NOWHERE.replace("cluster: lab,", "cluster: bob,"))
         .with("folder/file", "");
-    unusable(&kup, "--kubeconfig empty", &["the kubeconfig has no contexts", "hint: give another one"]);
+    unusable(&kup, "--kubeconfig empty", &["the kubeconfig has no contexts", "hint: pass a different one"]);
     unusable(&kup, "--kubeconfig types", &["cannot read kubeconfig `types`", "line 3", "hint: "]);
     unusable(&kup, "--kubeconfig binary", &["cannot read kubeconfig `binary`", "hint: "]);
     unusable(&kup, "--kubeconfig folder", &["cannot read kubeconfig `folder`: Is a directory\n"]);
@@ -68,14 +68,14 @@ fn an_api_that_never_responds_leads_to_a_timeout() {
     let kup = Kup::new().with_main_job().with("kc", NOWHERE.replace("127.0.0.1:1", &address));
     let since = std::time::Instant::now();
     let ran = kup.run(&format!("plan up.kup {TARGET} --kubeconfig kc")).exits(8);
-    ran.says(&format!("cannot reach the API at http://{address}: no answer within"));
+    ran.says(&format!("cannot reach the API server at http://{address}: no response within"));
     assert!(since.elapsed().as_secs() < 30);
 }
 
 #[test]
 fn an_unknown_context_is_reported_with_the_existing_ones() {
     let kup = Kup::new().with_main_job().with("kc", NOWHERE);
-    unusable(&kup, "--kubeconfig kc --context prod", &["no context `prod`", "`lab`"]);
+    unusable(&kup, "--kubeconfig kc --context prod", &["context `prod` not found", "`lab`"]);
 }
 
 /// Returns the user that kup impersonates on an API that rejects every request. The API has no TLS, so kup
@@ -84,7 +84,7 @@ fn user(kup: Kup, files: &[(&str, &str)], options: &str) -> Option<String> {
     let web = Web::start(|_| (401, "{\"kind\":\"Status\",\"code\":401,\"message\":\"who are you\"}"));
     let write = |kup: Kup, (path, text): &(&str, &str)| kup.with(path, text.replace("SERVER", &web.host()));
     let kup = files.iter().fold(kup, write);
-    kup.run(&format!("plan up.kup {TARGET} {options}")).exits(8).says("it says 401: who are you");
+    kup.run(&format!("plan up.kup {TARGET} {options}")).exits(8).says("HTTP 401: who are you");
     let came = web.came();
     let header = |wanted: &str| came[0].headers.iter().find(|(name, _)| name == wanted);
     assert_eq!(header("authorization"), None, "the connection is not encrypted");
@@ -143,7 +143,7 @@ fn an_unreachable_api_is_reported_with_its_address() {
         &kup,
         "--kubeconfig kc",
         &[
-            "cannot reach the API at http://127.0.0.1:1",
+            "cannot reach the API server at http://127.0.0.1:1",
             "refused\n",
             "kubectl version",
             "control plane nodes",
@@ -193,7 +193,7 @@ fn a_run_continues_only_on_its_own_cluster() {
     let why = kup.run("why --json").exits(0);
     assert_eq!(why.json()[0]["next"][0], format!("kup resume {next}"));
     let wrong = kup.run("resume --yes --kubeconfig red.conf").exits(8);
-    wrong.says("belongs to another cluster").says("choose its cluster with `--kubeconfig` or `--context`");
+    wrong.says("belongs to a different cluster").says("select its cluster with `--kubeconfig` or `--context`");
     assert!(other.came().iter().all(|came| came.what.starts_with("GET ")), "{:?}", other.came());
     let kup = kup.with("ready", "");
     kup.run(&format!("resume --yes {next}")).exits(0).says("done: 1 change");

@@ -22,8 +22,8 @@ fn a_parameter_of_kup_cannot_have_a_login() {
     let kup = Kup::new().with("v.toml", format!("url = [\"{ADDRESS}\"]")).with("fleet.toml", fleet);
     let upgrade = "upgrade v1.34.2 --sim 1+1@v1.33.4";
     run(&kup, &format!("{upgrade} --markdown --set mirror={ADDRESS}")).exits(4).says("/etc/apt/auth.conf.d");
-    run(&kup, &format!("{upgrade} --yes --values v.toml")).exits(4).says("`url` has a login");
-    run(&kup, "fleet apply").exits(4).says("`fleet.toml`: an address in `mirror` has a login");
+    run(&kup, &format!("{upgrade} --yes --values v.toml")).exits(4).says("`url` contains credentials");
+    run(&kup, "fleet apply").exits(4).says("`fleet.toml`: a URL in `mirror` contains credentials");
     for mistake in ["", "--set ", "--set batch=", "--set miror=", "--hosts "] {
         assert_ne!(run(&kup, &format!("{upgrade} --dry-run {mistake}{ADDRESS}")).code, 0);
     }
@@ -35,7 +35,7 @@ fn a_parameter_of_the_user_works_with_a_warning() {
     let playbook = "playbook \"p\"\nparam from: string\nstage a { each node in nodes { run command \"test -n ${from}\" } }\n";
     let kup = Kup::new().with("p.kup", playbook);
     let options = format!("p.kup --sim hosts:a --set from={ADDRESS}");
-    run(&kup, &format!("plan {options}")).exits(0).says("use the type `secret`").prints("https://***@mirror");
+    run(&kup, &format!("plan {options}")).exits(0).says("declare it as a `secret`").prints("https://***@mirror");
     run(&kup, &format!("plan {options} --markdown")).exits(0);
     run(&kup, &format!("plan {options} --json")).exits(0).json();
     for line in [&format!("run {options} --yes"), "show", "status --json", "report"] {
@@ -46,7 +46,7 @@ fn a_parameter_of_the_user_works_with_a_warning() {
 #[test]
 fn a_password_in_a_destination_of_ssh_is_not_repeated() {
     for (ssh, cause) in
-        [("ssh://ann:hunter2@w1.example:22", "has a password"), ("ann:hunter2@w1.example", "cannot reach")]
+        [("ssh://ann:hunter2@w1.example:22", "contains a password"), ("ann:hunter2@w1.example", "cannot reach")]
     {
         let kup = Kup::new()
             .with("h.toml", format!("[[host]]\nname = \"w1\"\nssh = \"{ssh}\"\n"))

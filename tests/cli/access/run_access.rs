@@ -49,7 +49,7 @@ fn configure(kup: &Kup, hosts: &str, setting: &str) {
 fn each_command_uses_the_ssh_configuration_of_the_run() {
     let Some((kup, _hosts)) = paused() else { return };
     for command in ["resume --yes", "takeover --yes", "run app.kup --yes --key dev-1 --hosts hosts.toml"] {
-        kup.run(command).exits(3).says("using the options of the run: --ssh-config ssh/config\n");
+        kup.run(command).exits(3).says("using the run's options: --ssh-config ssh/config\n");
     }
     kup.run("approve dev-1").exits(0);
     assert!(kup.path("two-b").exists());
@@ -108,9 +108,9 @@ fn a_refused_host_key_is_not_retried_and_its_node_is_not_half_undone() {
     let kup = kup.with("hosts.toml", roles("a") + &roles("b"));
     kup.run(&format!("run app.kup --yes {OPTIONS}")).exits(3);
     configure(&kup, "b", "UserKnownHostsFile /dev/null");
-    let lines = "\nnot reached, so not rolled back: b\nnot rolled back yet: 1 node\n";
+    let lines = "\nunreachable, so not rolled back: b\nnot rolled back yet: 1 node\n";
     let ran = kup.run("rollback --yes --unreachable b").exits(6).says(lines);
-    assert!(!ran.stderr.contains("half undone"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("partly undone"), "{}", ran.stderr);
     assert_eq!(journal(&run_dir(&kup)).matches("undo_started").count(), 1);
     assert!(kup.path("one-a").exists(), "the other control plane node stays as it is");
     kup.run("status").exits(0).prints(lines);
@@ -126,7 +126,7 @@ fn a_packed_run_names_the_option_that_it_had() {
         Kup::new().with("nowhere/ssh", "#!/bin/sh\necho 'Could not resolve hostname' >&2\nexit 255\n");
     other.run(&format!("runs unpack {packed}")).exits(0);
     let without_ssh = without_addresses(other);
-    without_ssh.run("rollback --yes").exits(8).says("hint: the run had `--ssh-config`: add this");
+    without_ssh.run("rollback --yes").exits(8).says("hint: the run was started with `--ssh-config`; add the equivalent");
     assert!(kup.path("one-b").exists());
     let other = without_ssh.env("PATH", std::env::var_os("PATH").unwrap());
     other.run(&format!("rollback --yes --ssh-config {}", kup.path("ssh/config").display())).exits(0);
@@ -197,7 +197,7 @@ fn a_path_that_another_machine_has_stored_is_only_named() {
     stored["machine"] = "another machine".into();
     fs::write(&file, stored.to_string()).unwrap();
     let requests = api.came().len();
-    let hint = format!("hint: the run had `--kubeconfig {}`: add this", kup.path("config").display());
+    let hint = format!("hint: the run was started with `--kubeconfig {}`; add the equivalent", kup.path("config").display());
     kup.run("resume --yes").exits(8).says(&hint);
     assert_eq!(api.came().len(), requests);
     kup.run("resume --yes --kubeconfig config").exits(3);

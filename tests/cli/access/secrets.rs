@@ -176,7 +176,7 @@ fn a_secret_is_given_by_its_source_and_never_as_a_value() {
             .concat(),
         )
     };
-    let ran = plan("--set token=canary-Xq7").exits(2).says("cannot be given as a value");
+    let ran = plan("--set token=canary-Xq7").exits(2).says("cannot be passed as a literal");
     seen_not(&ran);
     plan("--set token=env(OTHER)").exits(0).prints("token=*** (--set)");
     plan("--set-file token=other.txt").exits(0).prints("token=*** (--set-file other.txt)");
@@ -228,7 +228,7 @@ fn a_script_can_send_a_secret_only_to_listed_hosts() {
     let why = of("step_failed")[0]["failure"]["message"].as_str().unwrap().to_string();
     assert!(
         why.ends_with(
-            "the playbook does not list the host of this address: add it to the `hosts` of its `playbook`"
+            "the playbook does not list this URL's host; add it to `hosts` in the `playbook` block"
         ),
         "{why}"
     );

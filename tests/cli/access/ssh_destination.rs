@@ -96,7 +96,7 @@ fn a_name_that_does_not_resolve_leads_to_the_option() {
         let hint = hint(kup.run(&format!("{command} --ssh-config ssh/config")));
         assert!(hint.contains("add `--ssh USER@InternalIP`"), "{hint}");
     }
-    kup.run("upgrade v1.34.2 --dry-run --ssh root").exits(8).says("write `--ssh USER@InternalIP`");
+    kup.run("upgrade v1.34.2 --dry-run --ssh root").exits(8).says("use `--ssh USER@InternalIP`");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn the_hint_for_an_unknown_or_changed_host_key_works_as_it_is_printed() {
     let changed = format!("{} {other_key}", known.split(' ').next().unwrap());
 
     for (known, advice) in
-        [("", "compare the fingerprint"), (changed.as_str(), "only if the host was reinstalled")]
+        [("", "verify the host key fingerprint"), (changed.as_str(), "only if the host was reinstalled")]
     {
         fs::write(kup.path("ssh/known"), known).unwrap();
         let hint = hint(kup.run(&plan));
@@ -142,7 +142,7 @@ fn hosts_that_take_only_a_password_get_one_command_for_the_key() {
 
     let ran = kup.env("PATH", path).run("plan mark.kup --hosts hosts.toml --no-cluster");
 
-    ran.exits(8).says("install yours: `for host in a b; do ssh-copy-id $host; done`");
+    ran.exits(8).says("install your key: `for host in a b; do ssh-copy-id $host; done`");
 }
 
 #[test]

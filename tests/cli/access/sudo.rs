@@ -38,10 +38,10 @@ fn the_plan_reports_the_nodes_that_need_a_sudo_password() {
     let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", FREE), ("w3", ASKS)]) else {
         return;
     };
-    let told = "sudo asks for a password on w1, w3\n";
+    let told = "sudo requires a password on w1, w3\n";
     let plan = format!("plan who.kup {OPTIONS}");
     let ran = kup.run(&plan).exits(8).says(told);
-    ran.says(&format!("hint: type it once: kup {plan} --ask-sudo-password\n"))
+    ran.says(&format!("hint: to be prompted for it once: kup {plan} --ask-sudo-password\n"))
         .says("--sudo-password 'env(NAME)'");
     kup.run(&format!("run who.kup --yes {OPTIONS}")).exits(8).says(told);
     assert!(!kup.state().join("runs").exists(), "the run must not start");
@@ -71,7 +71,7 @@ fn a_sudo_password_is_read_from_its_source_and_never_stored() {
     let ran = kup.run(&format!("plan who.kup {OPTIONS} --sudo-password hunter2")).exits(2);
     assert!(!ran.says("env(NAME)").stderr.contains("hunter2"));
     kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(NONE)")).exits(8).says("$NONE is not set");
-    kup.run(&format!("plan who.kup {OPTIONS} --ask-sudo-password")).exits(2).says("there is no terminal");
+    kup.run(&format!("plan who.kup {OPTIONS} --ask-sudo-password")).exits(2).says("without a terminal");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_sudo_password_is_typed_once_and_not_shown() {
     let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };
     let line = format!("kup run who.kup --yes {OPTIONS} --ask-sudo-password");
     let Some(terminal) = Terminal::open(&kup, (100, 30), &line) else { return };
-    terminal.shows("password for sudo on the nodes:");
+    terminal.shows("sudo password for the nodes:");
     terminal.types(&format!("x\u{15}{PASSWORD}"));
     terminal.shows("exit 0");
     let all = terminal.scrolled();
@@ -95,13 +95,13 @@ fn at_a_terminal_kup_asks_for_a_missing_sudo_password_unless_it_has_a_yes() {
         return;
     };
     let screen = terminal.shows("exit 8");
-    assert!(!screen.contains("password for sudo"), "{screen}");
+    assert!(!screen.contains("sudo password for"), "{screen}");
 
     let Some(terminal) = Terminal::open(&kup, (100, 30), &format!("kup run who.kup {OPTIONS}")) else {
         return;
     };
-    let screen = terminal.shows("password for sudo on the nodes:");
-    let (_, notice) = screen.rsplit_once("sudo asks for a password on w1.").expect(&screen);
+    let screen = terminal.shows("sudo password for the nodes:");
+    let (_, notice) = screen.rsplit_once("sudo requires a password on w1.").expect(&screen);
     assert!(notice.contains("`--sudo-password") && !notice.contains("--ask-sudo-password"), "{screen}");
     terminal.types(PASSWORD);
     terminal.shows("[y/N]");
@@ -120,12 +120,12 @@ fn a_wrong_sudo_password_is_reported_with_its_node() {
         log.matches("incorrect password").count()
     };
     let ran = kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(SUDO)")).exits(8);
-    assert!(ran.stderr.contains(": sudo refused the password\n"), "{}", ran.stderr);
+    assert!(ran.stderr.contains(": sudo rejected the password\n"), "{}", ran.stderr);
     assert_eq!(tries("w1") + tries("w2"), 1);
     let hosts = "[[host]]\nname = \"w1\"\n[[host]]\nname = \"w2\"\nsudo_password = { env = \"SUDO\" }\n";
     fs::write(kup.path("hosts.toml"), hosts).unwrap();
     let ran = kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(RIGHT)")).exits(8);
-    ran.says("w2: sudo refused the password");
+    ran.says("w2: sudo rejected the password");
     fs::write(kup.path("hosts.toml"), hosts.replace("SUDO", "RIGHT")).unwrap();
     kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(RIGHT)")).exits(0);
 }
@@ -138,7 +138,7 @@ fn the_nodes_on_which_a_wrong_sudo_password_was_not_tried_are_one_line() {
     };
     let ran = kup.run(&format!("plan who.kup {OPTIONS} --sudo-password env(SUDO)")).exits(8);
     let errors: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with("error: ")).collect();
-    assert!(errors.len() == 2 && errors[0].ends_with("sudo refused the password"), "{errors:?}");
+    assert!(errors.len() == 2 && errors[0].ends_with("sudo rejected the password"), "{errors:?}");
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_run_with_a_sudo_password_can_be_resumed() {
     let next = status.stdout.lines().find_map(|line| line.strip_prefix("next: kup resume ")).unwrap();
     assert!(next.ends_with("--ssh-config ssh/config --sudo-password 'env(SUDO)'"), "{next}");
     let kup = kup.with("ready", "");
-    let ran = kup.run("resume --yes --ssh-config ssh/config").exits(8).says("sudo asks for a password on w1");
+    let ran = kup.run("resume --yes --ssh-config ssh/config").exits(8).says("sudo requires a password on w1");
     ran.says("kup resume --yes --ssh-config ssh/config --ask-sudo-password");
     kup.run("resume --yes --ssh-config ssh/config --sudo-password env(SUDO)").exits(0).says("done: 1 change");
 }
@@ -164,18 +164,18 @@ fn kup_asks_again_after_a_wrong_sudo_password_but_only_twice() {
     let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };
     let typed = |command: &str, passwords: &[&str], exit: &str| {
         let terminal = Terminal::open(&kup, (100, 50), &format!("kup {command} --ask-sudo-password"))?;
-        let prompt = "password for sudo on the nodes:";
+        let prompt = "sudo password for the nodes:";
         let mut screen = String::new();
         for password in passwords {
             terminal.shows(&format!("{screen}{prompt}"));
             terminal.types(password);
-            screen += &format!("{prompt}\nsudo refused the password, try again\n");
+            screen += &format!("{prompt}\nsudo rejected the password, try again\n");
         }
         Some(terminal.shows(exit))
     };
     let run = format!("run wait.kup --yes {OPTIONS}");
     let Some(screen) = typed(&run, &["bad1", "bad2", "bad3"], "exit 8") else { return };
-    assert!(screen.contains("Start the command again") && !screen.contains("bad"), "{screen}");
+    assert!(screen.contains("Run the command again") && !screen.contains("bad"), "{screen}");
     typed(&run, &["bad1", PASSWORD], "exit 3");
     fs::write(kup.path("ready"), "").unwrap();
     typed("resume --yes --ssh-config ssh/config", &["bad1", PASSWORD], "exit 0");
@@ -189,7 +189,7 @@ fn a_run_that_continues_at_a_terminal_asks_for_its_password_again() {
     kup.run(&format!("run wait.kup --yes {OPTIONS} --sudo-password env(SUDO)")).exits(3);
     let kup = kup.with("ready", "");
     let Some(terminal) = Terminal::open(&kup, (100, 30), "kup resume --yes") else { return };
-    terminal.shows("password for sudo on the nodes:");
+    terminal.shows("sudo password for the nodes:");
     terminal.types(PASSWORD);
     terminal.shows("exit 0");
 }

@@ -68,7 +68,7 @@ fn a_second_run_changes_nothing() {
     kup(&shape("v1.34.2", "v1.34.2", 3, "apt", ""))
         .run(&LINE.replace(" --json", ""))
         .exits(0)
-        .says("nothing had to be changed");
+        .says("already up to date");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn an_apiserver_with_an_unknown_flag_pauses_the_run_before_the_next_one() {
     let ran = kup.run(&format!("{LINE} --fault F13@cp2")).exits(3);
     assert!(
         ran.stdout.contains("unknown flag")
-            && ran.stdout.contains("a component does not know one of its flags")
+            && ran.stdout.contains("a component was started with an unknown flag")
     );
     assert_eq!(restarts(&ran).len(), 1, "{:?}", restarts(&ran));
 }
@@ -101,7 +101,7 @@ fn a_rollback_restores_the_previous_binaries() {
 fn a_lost_connection_does_not_stop_a_download_and_a_missing_release_is_refused() {
     let kup = kup(&shape("v1.33.4", "v1.33.4", 1, "apt", "etcd = { hosts = 3 }"));
     kup.run(&format!("{LINE} --set hash=sha512 --fault F40@w1")).exits(0);
-    kup.run(&format!("{} --fault F03@w2", LINE.replace(" --json", ""))).exits(4).says("w2 does not find");
+    kup.run(&format!("{} --fault F03@w2", LINE.replace(" --json", ""))).exits(4).says("w2 cannot download");
 }
 
 #[test]

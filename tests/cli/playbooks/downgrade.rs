@@ -46,7 +46,7 @@ fn a_worker_whose_kubelet_does_not_run_stays_cordoned() {
     kup.run("run std/rollback-worker --sim one.toml --fault F23@w2 --yes --set to=v1.33.4").exits(3);
     kup.run_args(&["skip", "workers/w2/restart-kubelet", "--why", "by hand"]).exits(0);
     let ran = kup.run("resume --yes").exits(3);
-    ran.prints("the service kubelet of w2 does not stay up: auto-restart, last exit code 1");
+    ran.prints("kubelet on w2 is crash-looping: auto-restart, last exit code 1");
     kup.run("status").exits(0).prints("\ncordoned by this run: w2\n");
 }
 
@@ -57,7 +57,7 @@ fn a_run_names_the_holds_of_a_worker_that_is_left_out_during_its_installation() 
     ran.exits(3).says("waiting for the installation");
 
     let ran = kup.run("resume --without w2 --yes").exits(0);
-    ran.says("may be released: the hold of kube").says(" on w2; std/release restores it");
+    ran.says("possibly unheld: kube").says(" on w2; std/release restores the package hold");
 }
 
 #[test]
@@ -65,10 +65,10 @@ fn workers_go_back_only_as_far_as_the_version_skew_policy_allows() {
     let kup = kup();
     kup.run("plan std/rollback-worker --sim one.toml --set to=v1.30.4")
         .exits(4)
-        .says("too old for the apiservers");
+        .says("too old for the API servers");
     kup.run("plan std/rollback-worker --sim one.toml --set to=v1.34.3")
         .exits(4)
-        .says("newer than the oldest apiserver");
+        .says("newer than the oldest API server");
     // `install` only downgrades if the playbook allows it.
     let down = "use std/kubeadm\nplaybook \"p\"\nstage s { each node in workers { drain\n install kubelet version=v1.33.4 } }\n";
     let ran = kup.with("down.kup", down).run("run down.kup --sim one.toml --yes");
@@ -119,7 +119,7 @@ fn a_control_plane_goes_back_by_one_minor_version_after_its_kubelets() {
         );
         // kubelet and kubectl, and then kubeadm, so that a newer patch of the older minor version can be installed.
         assert_eq!(nodes_of(&all, "install").len(), 2 * (planes + workers), "{file}");
-        assert!(ran.stdout.contains("etcd of cp1 stays as it is"), "{file}");
+        assert!(ran.stdout.contains("etcd on cp1 is unchanged"), "{file}");
     }
 }
 
@@ -135,12 +135,12 @@ fn the_api_servers_wait_for_a_running_worker_that_was_left_out() {
     let back = format!("run std/rollback-worker --set to=v1.33.4 --set which=w1 --sim run:{run}");
     kup.run(&format!("resume {run} --without w1 --yes"))
         .exits(3)
-        .says("w1 is left out, but its kubelet v1.34.2 would be newer than the apiservers")
+        .says("w1 is excluded, but its kubelet v1.34.2 would be newer than the API servers")
         .says(&format!("next: kup {back}\nnext: kup resume {run}\n"));
 
     kup.run(&format!("{back} --yes")).exits(0).says(&format!("is not finished\nnext: kup resume {run}\n"));
     let ran = kup.run(&format!("resume {run} --yes")).exits(0);
-    assert!(!ran.stderr.contains("broken law"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("safety rule violated"), "{}", ran.stderr);
 }
 
 #[test]
@@ -148,16 +148,16 @@ fn an_impossible_downgrade_is_refused_before_any_change() {
     let kup = kup();
     let ran = kup.run("plan std/rollback-control-plane --sim new.toml --set to=v1.33.4").exits(4);
     let ran = ran
-        .says("has no manifests of v1.33.4")
-        .says("without them this node cannot go back")
+        .says("has no v1.33.4 manifests")
+        .says("without them, this node cannot be downgraded")
         .says("[check-rollback, which cannot be accepted: a later step would fail]");
     assert!(!ran.stderr.contains("--accept check-rollback"), "{}", ran.stderr);
     kup.run("plan std/rollback-control-plane --sim three.toml --set to=v1.32.4")
         .exits(4)
-        .says("more than one minor above");
+        .says("more than one minor version ahead of");
     kup.run("plan std/rollback-control-plane --sim three.toml --set to=v1.35.0")
         .exits(4)
-        .says("this is not a rollback: `kup run std/kubeadm-minor --set target=v1.35.0 --sim three.toml`");
+        .says("this is an upgrade, not a downgrade: `kup run std/kubeadm-minor --set target=v1.35.0 --sim three.toml`");
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn an_upgrade_saves_an_external_etcd_but_does_not_change_it() {
         assert_eq!(all.iter().filter(elsewhere).collect::<Vec<_>>(), Vec::<&String>::new());
         assert!(position(&all, "restart kubelet on d2") > position(&all, "restart kubelet on cp1"));
         assert!(ran.stdout.contains("well, external"), "{}", ran.stdout);
-        assert!(!ran.stdout.contains("etcd goes from"), "kubeadm does not upgrade an external etcd");
+        assert!(!ran.stdout.contains("etcd is upgraded from"), "kubeadm does not upgrade an external etcd");
     }
     let shape = shape(3, 3).replace("v1.33.4", "v1.34.2");
     let kup = Kup::new().with("s.toml", shape);
@@ -53,7 +53,7 @@ fn an_unhealthy_etcd_member_pauses_the_upgrade_of_the_control_plane() {
     let book = kup.run("doc std/kubeadm-minor").stdout.replacen(wait, &format!("{stop}{wait}"), 1);
     let kup = kup.with("up.kup", book);
     let ran = kup.run("run up.kup --sim s.toml --json --yes --set target=v1.34.2").exits(3);
-    assert!(ran.stdout.contains("the etcd of e1 is not ready <- no etcd runs on e1"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("the etcd of e1 is not ready <- etcd is not running on e1"), "{}", ran.stdout);
     assert!(!changes(&ran).iter().any(|one| one.starts_with("kubeadm upgrade")), "no apiserver must change");
 }
 
@@ -105,7 +105,7 @@ fn a_backup_does_not_need_the_other_members() {
     kup.run(&format!("{job} F18@cp2")).exits(0);
     // A learner can be behind the others.
     let refused = kup.run(&format!("{job} F18@cp1")).exits(3).prints("cp1 is still a learner");
-    refused.says("std/etcd-backup takes it as `--set from=NODE`");
+    refused.says("for std/etcd-backup, use `--set from=NODE`");
     kup.run(&format!("{job} F18@cp1 --set from=cp2")).exits(0);
 }
 
@@ -247,7 +247,7 @@ fn a_file_that_cannot_be_restored_blocks_the_run() {
         ("changed.db", "changed.db on this machine has changed since it was saved"),
         ("missing.db", "missing.db on this machine"),
         ("empty.db", "it is empty"),
-        ("truncated.db", "it is truncated, damaged or not a snapshot"),
+        ("truncated.db", "it is truncated, corrupt or not a snapshot"),
     ] {
         for playbook in ["std/etcd-restore --set from", "restore.kup --set snapshot"] {
             let ran = kup.run(&format!("run {playbook}={file} --sim --yes")).exits(4);
@@ -271,7 +271,7 @@ fn the_key_of_a_snapshot_is_tried_before_anything_stops() {
     let run = "run std/etcd-restore --sim 1+1@v1.33.4 --yes --set from=s.db.age";
     kup.run(run).exits(4).says("s.db.age on this machine is encrypted").says("'key=file(key.txt)'");
     let ran = kup.run(&format!("{run} --set key=file(other.txt)")).exits(3);
-    let ran = ran.prints("`key` does not decrypt").says("paused after 0 changes");
+    let ran = ran.prints("`key` cannot decrypt").says("paused after 0 changes");
     assert!(!ran.stdout.contains("All writes since"), "{}", ran.stdout);
     kup.run(&format!("{run} --set key=file(own.txt)")).exits(3).prints("All writes since");
 }

@@ -47,8 +47,8 @@ fn playbooks_for_etcd_refuse_an_embedded_etcd_before_any_change() {
             ["etcd-backup", "etcd-defrag", "etcd-move-leader --set off=cp1", "etcd-restore --set from=s.db"]
         {
             let ran = kup.run(&format!("run std/{playbook} --sim 3+1@v1.33.4{vendor} --yes")).exits(4);
-            let reason = format!("cp1 belongs to {name}, and kup can only save its etcd");
-            ran.says(&reason).says(&format!("the verb `{name} snapshot`")).says("nothing was changed");
+            let reason = format!("cp1 runs {name}, whose embedded etcd kup can only back up");
+            ran.says(&reason).says(&format!("back it up with `{name} snapshot`")).says("nothing was changed");
         }
         let kup = kup.with("wait.kup", "playbook \"Wait\"\nstage s { wait healthy etcd }\n");
         kup.run(&format!("run wait.kup --sim 3+1@v1.33.4{vendor} --yes")).exits(0);
@@ -93,7 +93,7 @@ fn a_datastore_that_kup_cannot_save_must_be_allowed() {
     );
     let kup = Kup::new().with("shape.toml", &shape);
     let line = "run std/k3s --sim shape.toml --yes --set target=v1.34.2+k3s1";
-    kup.run(line).exits(4).says("kup cannot save its datastore").says("unsaved=allow");
+    kup.run(line).exits(4).says("kup cannot back up the datastore").says("unsaved=allow");
     kup.run(&format!("{line} --set unsaved=allow")).exits(0);
 }
 

@@ -69,7 +69,7 @@ fn a_list_that_leaves_out_entries_needs_a_decision() {
     let second = format!("std/kubeadm-config --set from=one.yaml --sim run:{}", last_run(&kup));
     kup.run(&format!("plan {second}"))
         .exits(4)
-        .says("leaves out entries that the ClusterConfiguration has: apiServer.extraArgs[audit-log-maxage]")
+        .says("omits entries of the current ClusterConfiguration: apiServer.extraArgs[audit-log-maxage]")
         .says("next: kup plan std/kubeadm-config --set from=one.yaml --set omitted=keep");
     kup.run(&format!("plan {second} --set omitted=remove"))
         .exits(0)
@@ -88,11 +88,11 @@ fn a_mistake_in_the_file_stops_the_plan() {
     for (kind, rest, why) in [
         ("Cluster", "apiServer: { extraArgs: { v: x } }", "must be a list of names and values"),
         ("Cluster", "apiServer: { extraArgs: [--v=2] }", "must be a list of names and values"),
-        ("Cluster", "scheduler: { extraArgs: [{ name: --v, value: x }] }", "`--v`, which is not the name"),
-        ("Cluster", "scheduler: { extraArgs: [{ name: v, value: “2” }] }", "typographic quotes"),
+        ("Cluster", "scheduler: { extraArgs: [{ name: --v, value: x }] }", "`--v`, which is not a valid flag name"),
+        ("Cluster", "scheduler: { extraArgs: [{ name: v, value: “2” }] }", "curly quotes"),
         ("Cluster", "apiServer: { extraargs: [] }", "unknown field \"apiServer.extraargs\""),
         ("Kubelet", "maxpods: 200", "unknown field \"maxpods\""),
-        ("Kubelet", "---\nkind: ClusterConfig", "does not apply: ClusterConfig"),
+        ("Kubelet", "---\nkind: ClusterConfig", "contains an unsupported document: ClusterConfig"),
         ("Kubelet", "---\nkind: KubeletConfiguration", "more than one KubeletConfiguration"),
     ] {
         let kup = Kup::new().with("c.yaml", format!("kind: {kind}Configuration\n{rest}\n"));
@@ -146,7 +146,7 @@ fn f13_the_old_manifest_of_a_static_pod_that_does_not_start_is_restored() {
         (failed["action"].as_str(), failed["node"].as_str()),
         (Some("write static pods"), Some("cp2"))
     );
-    assert!(failed["failure"]["message"].to_string().contains("kube-apiserver of cp2 does not start"));
+    assert!(failed["failure"]["message"].to_string().contains("kube-apiserver on cp2 does not start"));
     assert_eq!(undone(&ran, "write static pods"), 1, "the old manifest is restored");
     assert!(!events.iter().any(|e| e["node"] == "cp3" && e["type"] == "attempt_started"));
     kup.run("rollback --yes").exits(0);
@@ -159,10 +159,10 @@ fn f21_a_kubelet_without_a_connection_is_not_a_mistake_in_the_configuration() {
     let events = ran.json();
     let failed = events.iter().find(|e| e["type"] == "step_failed").expect("a step fails");
     let message = failed["failure"]["message"].as_str().unwrap();
-    assert!(message.contains("kube-apiserver of cp2 is not Ready <- node cp2 is not Ready"), "{message}");
-    assert!(message.ends_with("its service kubelet is active"), "{message}");
+    assert!(message.contains("kube-apiserver on cp2 is not Ready <- node cp2 is NotReady"), "{message}");
+    assert!(message.ends_with("its kubelet service is active"), "{message}");
     let hint = failed["failure"]["hint"].as_str().unwrap();
-    assert!(hint.contains("`systemctl restart kubelet` often repairs it"), "{hint}");
+    assert!(hint.contains("`systemctl restart kubelet` often fixes it"), "{hint}");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_worker_that_was_left_out_does_not_stop_the_rollback_of_the_control_plane() 
     let ran = kup.run("rollback --yes --json").exits(6);
     let actions = ["write static pods", "write kubelet configuration", "upload cluster configuration"];
     assert_eq!(actions.map(|action| undone(&ran, action)), [3, 5, 1]);
-    let status = kup.run("status").exits(0).prints("\nnot reached, so not rolled back: w2\n");
+    let status = kup.run("status").exits(0).prints("\nunreachable, so not rolled back: w2\n");
     assert!(!status.stdout.contains("not rolled back yet"), "{}", status.stdout);
 }
 

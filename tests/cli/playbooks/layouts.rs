@@ -29,7 +29,7 @@ fn a_worker_with_the_label_of_a_control_plane_is_reported_with_a_command() {
     let plan = kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2");
     assert_ne!(plan.code, 0);
     plan.says(
-        "node w1 has the label node-role.kubernetes.io/control-plane, but kup finds no apiserver there",
+        "node w1 has the label node-role.kubernetes.io/control-plane, but no API server was found on it",
     )
     .says("`kubectl label node w1 node-role.kubernetes.io/control-plane-`");
 }
@@ -49,7 +49,7 @@ fn an_etcd_service_on_the_control_plane_nodes_is_saved_but_not_changed() {
     let kup = kup(SERVICE);
     let ran = kup.run(RUN).exits(0);
     assert!(changes(&ran).iter().any(|one| one == "etcd snapshot on cp1"), "{:?}", changes(&ran));
-    assert!(!ran.stdout.contains("etcd goes from"), "kubeadm does not upgrade it");
+    assert!(!ran.stdout.contains("etcd is upgraded from"), "kubeadm does not upgrade it");
     for book in ["etcd-backup", "etcd-defrag", "certs-renew"] {
         kup.run(&format!("run std/{book} --sim s.toml --yes")).exits(0);
     }
@@ -81,8 +81,8 @@ fn a_node_with_an_etcd_service_is_not_replaced() {
     let kup = kup(SERVICE);
     for gone in ["false", "true"] {
         let line = format!("run std/node-replace --sim s.toml --yes --set old=cp2 --set gone={gone}");
-        let ran = kup.run(&line).exits(4).says("cp2 has a member of etcd that kubeadm did not set up");
-        ran.says("replace the node with the tool that has installed etcd").says("nothing was changed");
+        let ran = kup.run(&line).exits(4).says("cp2 runs an etcd member that kubeadm did not set up");
+        ran.says("replace the node with the tool that installed etcd").says("nothing was changed");
     }
     kup.run("plan std/node-replace --sim s.toml --set old=w1").exits(0);
 }

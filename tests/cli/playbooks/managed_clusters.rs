@@ -72,7 +72,7 @@ fn a_blocked_eviction_pauses_the_upgrade_of_a_node_group_unless_force_is_allowed
     assert_eq!(failed["action"], "eks upgrade node group");
     let text = failed["failure"].to_string();
     assert!(text.contains("PodEvictionFailure") && text.contains("force=allow"), "{text}");
-    assert!(text.contains("the disruption budget default/stubborn-w2 protects its pod"), "{text}");
+    assert!(text.contains("PDB default/stubborn-w2 blocks the eviction of pod"), "{text}");
     blind().run(&format!("{line} --set force=allow")).exits(0);
 }
 
@@ -80,7 +80,7 @@ fn a_blocked_eviction_pauses_the_upgrade_of_a_node_group_unless_force_is_allowed
 fn a_failed_node_group_can_be_left_out_but_not_one_of_its_nodes() {
     let kup = Kup::new();
     let line = "run std/eks --sim 0+3@v1.33.4-eks --fault F48@w2 --yes --set cluster=sim --set target=v1.34";
-    let ran = kup.run(line).exits(3).prints("a new run with `leave=[GROUP]` leaves the group out");
+    let ran = kup.run(line).exits(3).prints("a new run with `leave=[GROUP]` excludes the group");
     let ran = ran.says(&format!("next: kup resume {}\n", run_id(&kup)));
     assert!(!ran.stderr.contains("--without"), "{}", ran.stderr);
 }
@@ -88,7 +88,7 @@ fn a_failed_node_group_can_be_left_out_but_not_one_of_its_nodes() {
 #[test]
 fn a_proposed_command_has_no_placeholder_for_a_node_group() {
     let line = "plan std/eks --sim 0+2@v1.33.4-eks --fault F33@w1 --set cluster=sim --set target=v1.34";
-    let ran = Kup::new().run(line).exits(4).says("`leave=[GROUP]` leaves a node group out");
+    let ran = Kup::new().run(line).exits(4).says("`leave=[GROUP]` excludes a node group");
     let proposed: Vec<&str> = ran.stderr.lines().filter(|line| line.contains(": kup ")).collect();
     assert!(proposed.iter().any(|line| line.contains("--accept check-eks")), "{proposed:?}");
     assert!(!proposed.iter().any(|line| line.contains("GROUP")), "{proposed:?}");
@@ -99,7 +99,7 @@ fn the_plan_reports_that_a_rollback_is_not_possible() {
     for (provider, given, _) in PROVIDERS {
         let line = format!("plan std/{provider} --sim 0+2@v1.33.4-{provider} {given}");
         let ran = Kup::new().run(&line).exits(0);
-        ran.prints("later: no way back: ");
+        ran.prints("later: rollback is not possible: ");
     }
 }
 
@@ -113,7 +113,7 @@ fn a_control_plane_goes_back_before_its_node_groups_are_upgraded() {
         let undone = back.iter().filter(|event| event["type"] == "undo_done").count();
         assert_eq!(undone, if *provider == "eks" { 4 } else { 1 }, "{provider}: {back:#?}");
         assert!(!back.iter().any(|event| event["action"] == *verb), "{provider}");
-        kup.run(&line.replace("=1h", "=8d")).exits(4).says("7 days at most");
+        kup.run(&line.replace("=1h", "=8d")).exits(4).says("limits the rollback window to 7 days");
     }
 }
 
@@ -133,7 +133,7 @@ fn a_missing_command_of_a_provider_is_reported_before_any_change() {
     // The simulation only has the command of the cluster's own provider.
     let line =
         "run std/aks --sim 0+2@v1.33.4-eks --yes --set group=rg --set cluster=sim --set target=v1.34.2";
-    Kup::new().run(line).exits(4).says("there is no `az` on this machine");
+    Kup::new().run(line).exits(4).says("`az` is not installed on this machine");
 }
 
 /// Returns a shape with the groups `a` and `b`, and these workloads.
@@ -180,7 +180,7 @@ fn the_plan_names_what_a_provider_stops_and_the_run_measures_it() {
         kup.run(&format!("plan {options}"))
             .exits(0)
             .prints("default/front")
-            .prints("only disruption budgets");
+            .prints("only PDBs");
         kup.run(&format!("run {options} --yes"))
             .exits(0)
             .says("Upgraded")
@@ -208,7 +208,7 @@ fn the_plan_and_the_end_name_the_nodes_that_stay_old() {
         let options = format!("std/{provider} --sim shape.toml {given}");
         kup.run(&format!("plan {options}")).exits(0).prints("self-managed nodes");
         let ran = kup.run(&format!("run {options} --yes")).exits(0);
-        ran.says("Upgraded 2 of 4 nodes").says("the old version stays on 2 nodes: own1");
+        ran.says("Upgraded 2 of 4 nodes").says("the old version remains on 2 nodes: own1");
     }
 }
 
@@ -241,7 +241,7 @@ fn the_checks_before_and_after_an_upgrade_work_on_each_kind_of_cluster() {
 #[test]
 fn k3s_gets_no_minor_version_without_a_drain() {
     let line = "run std/k3s --sim 1+0@v1.33.13+k3s1 --yes --set target=v1.34.2+k3s1 --set in_place=true";
-    Kup::new().run(line).exits(4).says("needs a drain before it gets another minor version");
+    Kup::new().run(line).exits(4).says("must be drained before its minor version changes");
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn a_lost_machine_is_not_contacted() {
     assert_eq!(before, ["etcd remove member on cp2", "delete node on cp2"]);
     // In this simulation the host still exists, with all files of kubeadm.
     let said = format!("{}{}", ran.stdout, ran.stderr);
-    assert!(ran.code == 3 && said.contains("was set up by kubeadm before"), "{said}");
+    assert!(ran.code == 3 && said.contains("has kubeadm state from an earlier join"), "{said}");
     let (before, ran) = replaced("3+2@v1.33.4", "--set old=w1 --fault F40@w1");
     assert_eq!(before.len(), 3, "{before:?}");
     ran.exits(0);
@@ -64,11 +64,11 @@ fn a_lost_machine_is_not_contacted() {
 #[test]
 fn a_ready_node_that_is_called_gone_gets_a_warning() {
     let kup = Kup::new();
-    for (old, what) in [("cp2", "it and its member of etcd"), ("w1", "it")] {
+    for (old, what) in [("cp2", "it and its etcd member"), ("w1", "it")] {
         let plan = format!("plan std/node-replace --sim 3+2@v1.33.4 --set old={old}");
         let warned = kup.run(&format!("{plan} --set gone=true")).exits(0);
         let warned = warned.says(&format!("{old} is Ready, but `gone=true` removes {what} without a drain"));
-        warned.says("enter the same command without `--set gone=true`");
+        warned.says("run the same command without `--set gone=true`");
 
         let drained = kup.run(&plan).exits(0);
         assert!(!drained.stderr.contains("is Ready, but"), "{}", drained.stderr);
@@ -91,7 +91,7 @@ fn the_node_to_replace_cannot_be_left_out() {
         let ran = ran.says(&format!("next: kup resume {}\n", run_id(&kup)));
         assert!(!ran.stderr.contains("--without"), "{fault}@{old}: {}", ran.stderr);
         let refused = kup.run(&format!("resume --yes --without {old}")).exits(2);
-        refused.says(&format!("`{old}` cannot be left out"));
+        refused.says(&format!("`{old}` cannot be excluded"));
     }
 }
 
@@ -101,8 +101,8 @@ fn a_control_plane_node_that_the_cluster_needs_is_not_even_drained() {
         "version = \"v1.33.4\"\ncontrol_plane = 1\netcd = { hosts = 3 }\n[[pool]]\nname = \"w\"\ncount = 1\n";
     let kup = Kup::new().with("external.toml", external);
     for (shape, why) in [
-        ("1+1@v1.33.4", "the only member cannot be removed"),
-        ("2+1@v1.33.4", "etcd has 2 members, and needs two without cp1"),
+        ("1+1@v1.33.4", "the last member cannot be removed"),
+        ("2+1@v1.33.4", "etcd has 2 members, but two must remain after cp1 is removed"),
         ("external.toml", "cp1 is the only control plane"),
     ] {
         for gone in ["false", "true"] {

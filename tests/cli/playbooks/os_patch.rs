@@ -60,11 +60,11 @@ fn workers_are_patched_and_rebooted_if_necessary_and_gpus_come_after_an_approval
         let line = format!("std/os-patch --sim mixed.toml {script}");
         kup.run(&format!("plan --steps {line}"))
             .exits(0)
-            .prints("asks before the first work: The other workers are patched")
+            .prints("needs approval before the first change: The other workers are patched")
             .prints("it may ask once")
             .prints("\n0 to ");
         let first = kup.run(&format!("run {line} --yes --json")).exits(3);
-        let first = first.says("the playbook may ask once during the run, and `--yes` does not answer that");
+        let first = first.says("the playbook may ask once during the run, and `--yes` does not cover approvals");
         let changed = changes(&first);
         for node in ["apt1", "apt2"] {
             assert_eq!(actions_on(&changed, node), ["drain", "os upgrade", "reboot", "uncordon"], "{node}");
@@ -96,7 +96,7 @@ fn workers_are_patched_and_rebooted_if_necessary_and_gpus_come_after_an_approval
 fn a_missing_script_is_refused_before_the_first_drain() {
     for verb in ["plan", "run --yes"] {
         let ran = Kup::new().run(&format!("{verb} std/os-patch --sim 1+2@v1.33.4 --set script=./missing.sh"));
-        ran.exits(4).says("there is no file").says("[check-os-script, which cannot be accepted: ");
+        ran.exits(4).says("does not exist").says("[check-os-script, which cannot be accepted: ");
     }
 }
 
@@ -110,7 +110,7 @@ fn patched_workers_are_not_changed_and_need_no_approval() {
     let kup = kup.with("s.toml", idle);
     let ran = kup.run("run std/os-patch --sim s.toml --yes --json").exits(0);
     assert_eq!(changes(&ran), [""; 0]);
-    ran.says("because nothing had to be changed");
+    ran.says("already up to date");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn patching_survives_a_locked_package_manager_a_lost_connection_and_a_reboot() {
 #[test]
 fn the_plan_shows_a_stage_without_nodes_in_its_place() {
     let plan = Kup::new().run("plan --steps std/os-patch --sim 1+1@v1.33.4").exits(0);
-    plan.prints("\ngpu\n  no lanes\n\nvalidate\n");
+    plan.prints("\ngpu\n  nothing selected\n\nvalidate\n");
 }
 
 #[test]
@@ -152,7 +152,7 @@ stage s {
 }
 "#;
     let ran = Kup::new().with("os.kup", text).run("run os.kup --sim 1+1@v1.33.4 --yes").exits(3);
-    ran.prints("it would bring kubelet to another version, too").prints("apt-mark hold kubelet");
+    ran.prints("the OS update would also change the version of kubelet").prints("apt-mark hold kubelet");
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn a_new_minor_version_of_the_runtime_is_named_and_left_out() {
     let kup = kup().with("s.toml", with_new_runtime()).with("p.kup", text);
     let plan = kup.run("plan std/os-patch --sim s.toml").exits(0);
     let said = plan.stdout + &plan.stderr;
-    assert!(said.contains("kup leaves out the update of containerd.io from 1.7.27 to 2."), "{said}");
+    assert!(said.contains("kup skips the update of containerd.io from 1.7.27 to 2."), "{said}");
 
     let ran = kup.run("run p.kup --sim s.toml --yes --json").exits(0);
     assert_eq!(nodes_of(&changes(&ran), "os upgrade").len(), 3);
@@ -219,7 +219,7 @@ fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
     let kup = kup().with("s.toml", with_new_runtime());
     kup.run("plan std/os-patch --sim s.toml --set script=patch.sh")
         .exits(4)
-        .says("the script could bring containerd.io from 1.7.27 to 2.")
+        .says("the script could upgrade containerd.io from 1.7.27 to 2.")
         .says("apt-mark hold containerd.io")
         .says("zypper addlock containerd.io");
 

@@ -38,7 +38,7 @@ fn a_shipped_playbook_has_a_name_and_uses_the_current_directory() {
     kup.run("plan std/kubeadm-minr --sim").exits(2).says("did you mean `std/kubeadm-minor`?");
     kup.run("plan std/moon --sim")
         .exits(2)
-        .says("kup ships no playbook `std/moon`")
+        .says("unknown built-in playbook `std/moon`")
         .says("`kup doc playbooks`");
 }
 
@@ -118,12 +118,12 @@ fn a_worker_that_is_left_out_is_reported_and_not_contacted() {
     let ran = kup.run(&format!("run {job} --without w2 --yes --json")).exits(0);
     let events = ran.json();
     assert!(events.iter().all(|e| e["node"] != "w2") && events.iter().any(|e| e["node"] == "w3"));
-    assert!(ran.stdout.contains("3 nodes and the control plane are v1.34.2; left out: w2"), "{}", ran.stdout);
-    kup.run("status").exits(0).prints("state: done").prints("\nleft out: w2; after the repair, ");
+    assert!(ran.stdout.contains("3 nodes and the control plane run v1.34.2; excluded: w2"), "{}", ran.stdout);
+    kup.run("status").exits(0).prints("state: done").prints("\nexcluded: w2; once repaired, ");
     kup.run(&format!("plan {job} --without cp1"))
         .exits(8)
-        .says("cannot be left out")
-        .says("`--without` is for workers");
+        .says("cannot be excluded")
+        .says("`--without` only applies to workers");
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn playbooks_for_kubeadm_refuse_other_clusters() {
             ["workers-only", "node-replace --set old=w1", "node-replace --set old=w1 --set gone=true"]
         {
             let ran = kup.run(&format!("run std/{playbook} --sim {shape} --yes")).exits(4);
-            ran.says("kube-system has no ConfigMap kubeadm-config").says("nothing was changed");
+            ran.says("ConfigMap kube-system/kubeadm-config not found").says("nothing was changed");
         }
         let ran = kup.run(&format!("run std/certs-renew --sim {shape} --yes")).exits(4);
         ran.says("kubeadm did not set up this cluster").says("nothing was changed");
@@ -161,8 +161,8 @@ fn playbooks_for_kubeadm_refuse_other_clusters() {
 fn containerd_must_come_from_a_package_on_every_node_before_the_first_drain() {
     let kup = Kup::new().with("built.toml", SELF_BUILT);
     for (shape, reason) in [
-        ("3+2@v1.33.7+k3s3", "cp1 belongs to k3s, which contains its own containerd"),
-        ("1+2@v1.33.7+rke2r3", "cp1 belongs to rke2, which contains its own containerd"),
+        ("3+2@v1.33.7+k3s3", "cp1 runs k3s, which bundles its own containerd"),
+        ("1+2@v1.33.7+rke2r3", "cp1 runs rke2, which bundles its own containerd"),
         (
             "built.toml",
             "the package containerd.io or containerd is not installed on cp1, cp2, cp3 and 2 more",
@@ -196,7 +196,7 @@ fn kubeadm_patch_upgrades_to_a_newer_patch_and_refuses_another_minor_version() {
         assert_eq!(nodes_of(&all, "restart kubelet").len(), nodes, "{shape}");
         assert_eq!(nodes_of(&all, "package repository"), [""; 0], "{shape}: the minor version stays");
         let minor = format!("plan std/kubeadm-patch --sim {shape} --set target=v1.34.2");
-        kup.run(&minor).exits(4).says("v1.34.2 is not a patch of v1.33");
+        kup.run(&minor).exits(4).says("v1.34.2 is not a patch release of v1.33");
     }
     let kup = Kup::new();
     let ran = kup.run("run std/kubeadm-patch --sim 3+2@v1.33.5 --yes --json --set target=v1.33.5").exits(0);
@@ -222,7 +222,7 @@ fn etcd_backup_saves_a_snapshot() {
 fn a_lost_worker_stops_only_playbooks_that_need_it() {
     let kup = Kup::new();
     let ran = kup.run("run std/etcd-backup --sim --fault F66@w3 --yes").exits(0);
-    ran.says("warning: old-w3: the plan does not need this node, and kup cannot reach it: ");
+    ran.says("warning: old-w3: unreachable, but the plan does not need this node: ");
     for playbook in ["node-reboot", "validate"] {
         let line = format!("run std/{playbook} --sim --fault F66@w3 --yes");
         kup.run(&line).exits(8).says("cannot reach old-w3: ");
@@ -234,7 +234,7 @@ fn etcd_backup_does_not_start_with_an_invalid_public_key() {
     let kup = Kup::new();
     let ran = kup.run("run std/etcd-backup --sim --yes --set into=there --set encrypt_to=[age1...]").exits(4);
     ran.says("blocked: cp1 etcd backup")
-        .says("`age1...` is not a public key of age")
+        .says("`age1...` is not an age public key")
         .says("nothing was changed");
     assert!(!kup.state().join("runs").exists());
 }
@@ -288,7 +288,7 @@ fn certs_renew_renews_only_certificates_that_expire_soon() {
         assert_eq!(renewed.len(), planes, "{shape}: {renewed:?}");
         assert!(
             ran.stdout.contains("apiserver restarts")
-                && ran.stdout.contains("first to end: admin.conf 364 days")
+                && ran.stdout.contains("next expiry: admin.conf expires in 364 days")
         );
         // The initial certificates of the cluster are valid for 300 days.
         let ran = kup.run(&format!("run std/certs-renew --sim {shape} --yes --json")).exits(0);
@@ -327,7 +327,7 @@ fn kubeadm_hops_upgrades_the_control_plane_through_every_minor_version() {
         plan.prints("v1.31.4 -> v1.32.13").prints("v1.32.13 -> v1.33.13").prints("v1.33.13 -> v1.34.2");
     assert!(!plan.stderr.contains("risk"), "{}", plan.stderr);
     // The checks between the upgrades expect versions that the cluster does not have yet.
-    assert!(!plan.stderr.contains("fails now"), "{}", plan.stderr);
+    assert!(!plan.stderr.contains("currently fails"), "{}", plan.stderr);
     let three = "run std/kubeadm-hops --sim 3+3@v1.31.4 --yes --json --set target=v1.34.2";
     let ran = kup.run(three).exits(0);
     assert_eq!(
@@ -376,7 +376,7 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
     kup.run("plan std/kubeadm-hops --sim 1+2@v1.34.2 --set target=v1.33.4").exits(4).says("is a downgrade");
     kup.run("plan std/kubeadm-hops --sim 1+2@v1.36.1 --set target=v1.39.0")
         .exits(4)
-        .says("kup knows no release of v1.38");
+        .says("kup knows no v1.38 release");
 }
 
 #[test]

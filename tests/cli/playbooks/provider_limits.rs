@@ -122,7 +122,7 @@ fn refused_metrics_are_reported() {
     let server = Web::start(move |_| (200, answer));
     let said = run_with_metrics(&server);
     assert!(
-        said.contains(&format!("the last metrics were not sent to {}: too many series", server.host())),
+        said.contains(&format!("the final metrics were not sent to {}: too many series", server.host())),
         "{said}"
     );
     let said = run_with_metrics(&Web::start(|_| (200, r#"{"partialSuccess": {}}"#)));

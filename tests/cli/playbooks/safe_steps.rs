@@ -74,7 +74,7 @@ fn with_health_warn_a_batch_that_stops_an_application_must_be_accepted() {
 #[test]
 fn a_gate_stops_the_run_at_the_first_broken_control_plane_node() {
     let manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml";
-    let lost = "cp1 has no valid manifest of kube-apiserver in /etc/kubernetes/manifests";
+    let lost = "cp1 has no valid kube-apiserver manifest in /etc/kubernetes/manifests";
     for (change, gate, cause) in [
         (format!("run command \"mv {manifest} /root/\""), "control_plane", lost),
         (format!("write file \"{manifest}\" text=\"kind: Pod\""), "node", lost),
@@ -135,7 +135,7 @@ fn the_forecast_does_not_lower_a_budget_for_nodes_that_do_not_come_back() {
         Kup::new().with("c.toml", data_nodes(true)).with("p.kup", format!("use std/replace\n{playbook}"))
     };
     let replaced = kup("run command \"./add-node.sh\" on=local\n").run("plan p.kup --sim c.toml").exits(0);
-    let replaced = replaced.prints("kup assumes that your commands have added");
+    let replaced = replaced.prints("kup assumes that your commands add");
     assert!(!replaced.stdout.contains("blocked"), "{}", replaced.stdout);
     let removed = kup("").run("plan p.kup --sim c.toml").prints("to do: add nodes that can run these pods");
     for plan in [replaced.stdout, removed.stdout] {

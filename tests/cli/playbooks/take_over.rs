@@ -113,10 +113,10 @@ fn a_hosts_file_that_lacks_a_server_or_has_a_foreign_one_is_refused() {
         };
         let all = service_hosts(&cluster).unwrap();
         assert_eq!(blockers(Some(&all)).await, "[]");
-        assert!(blockers(None).await.contains("kup knows no host that runs an API server"));
-        assert!(blockers(Some(&all[..2])).await.contains("has an API server at 10.77.0.13"));
+        assert!(blockers(None).await.contains("no known host runs an API server"));
+        assert!(blockers(Some(&all[..2])).await.contains("the API server at 10.77.0.13 matches no known host"));
         lock(&cluster.world).nodes["cp1"].address = "10.1.1.1".into();
-        assert!(blockers(Some(&all)).await.contains("the kube-apiserver of cp1 does not serve this cluster"));
+        assert!(blockers(Some(&all)).await.contains("kube-apiserver on cp1 is not running, or belongs to another cluster"));
     });
 }
 
@@ -129,7 +129,7 @@ fn the_laws_and_the_judge_know_control_plane_hosts_that_are_not_nodes() {
             book("each node in control_plane { run command \"systemctl stop kube-apiserver\" }"),
         );
     kup.run("plan kubelets.kup --sim s.toml").exits(4).says("while the API server of cp1 is on v1.33");
-    kup.run("plan stop.kup --sim s.toml").says("`s/cp2/run-command` cannot start: the kube-apiserver of cp1");
+    kup.run("plan stop.kup --sim s.toml").says("`s/cp2/run-command` cannot start: kube-apiserver on cp1");
     kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2")
         .exits(4)
         .says("upgrade it with std/binaries");
@@ -195,7 +195,7 @@ fn kubespray_goes_up_and_back_and_keeps_what_its_next_run_needs() {
 fn a_mirror_with_a_login_is_refused_because_the_nodes_would_keep_it() {
     let plan = "plan std/kubeadm-minor --sim s.toml --set target=v1.34.2 --set mirror=https://ann:pw@m.example/release";
     let ran = kup(KUBESPRAY).run(plan).exits(4);
-    assert!(ran.stderr.contains("an address in `mirror` has a login"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("a URL in `mirror` contains credentials"), "{}", ran.stderr);
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn kup_names_the_variable_of_kubespray_in_the_plan_and_at_the_end() {
     assert!(ran.json().into_iter().find(is_last_check).unwrap().to_string().contains("kube_version: 1.33.5"));
     kup.run(&format!("plan {line} --set mirror=https://m/core:/stable:"))
         .exits(4)
-        .says("has no packages of Kubernetes");
+        .says("was not installed from packages");
     kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2 --fault F03@w2")
         .exits(4)
         .says("--set mirror=");

@@ -67,7 +67,7 @@ fn kubernetes_and_the_operating_system_are_upgraded_without_windows_workers() {
     let kup = Kup::new().with("shape.toml", shape("v1.33.4", "v1.33.4", "v1.33.4"));
     let ran = kup.run("run std/kubeadm-and-os --sim shape.toml --yes --json --set target=v1.34.2").exits(0);
     assert!(!changes(&ran).iter().any(|one| one.contains(" on win")), "{:?}", changes(&ran));
-    assert!(ran.stdout.contains("are v1.34.2; left out: win1, win2"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("run v1.34.2; excluded: win1, win2"), "{}", ran.stdout);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_plan_is_blocked_if_a_step_does_not_work_on_windows() {
         "rollback-control-plane --set to=v1.33.4",
     ] {
         let ran = kup.run(&format!("run std/{job} --sim shape.toml --yes")).exits(4);
-        ran.says("win1 runs Windows, and this verb works on Linux only").says("nothing was changed");
+        ran.says("win1 runs Windows, but this verb supports only Linux").says("nothing was changed");
     }
 }
 
@@ -96,7 +96,7 @@ fn a_rollback_restores_the_previous_programs() {
     let ran = kup.run("run back.kup --sim shape.toml --yes --json --fault F23@win2").exits(5);
     let actions = ["windows upgrade kubelet", "windows install kubeadm"];
     assert_eq!(actions.map(|action| undone(&ran, action)), [2, 2]);
-    assert!(ran.stdout.contains("does not stay up: Paused"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("is crash-looping: Paused"), "{}", ran.stdout);
 }
 
 /// A login shell like cmd.exe that only runs `powershell.exe`. It prints the arguments that a program
@@ -164,6 +164,6 @@ fn ssh_works_with_a_shell_other_than_posix() {
         assert_eq!(shell.read(path).await.unwrap(), Some(content));
         // A POSIX command fails, and the error contains the reason.
         let error = shell.run(&Command::read(["id"])).await.unwrap_err().to_string();
-        assert!(error.contains("`id -u` ended with 1") && error.contains("not recognized"), "{error}");
+        assert!(error.contains("`id -u` exited with 1") && error.contains("not recognized"), "{error}");
     });
 }

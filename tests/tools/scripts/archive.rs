@@ -21,7 +21,7 @@ fn an_archive_with_the_right_hash_replaces_the_programs_and_the_old_ones_return(
         let address = |name: &str| format!("file://{}", sh.path(name).display());
         let fetch =
             |hash: &str| sh.run(&code, &["fetch", "bin/.kup/new", &address("a.tar.gz"), &address(hash)]);
-        for (hash, cause) in [("wrong", "is not the file of its release"), ("missing", "curl: ")] {
+        for (hash, cause) in [("wrong", "checksum mismatch"), ("missing", "curl: ")] {
             let refused = fetch(hash);
             assert!(refused.code != 0 && refused.stderr.contains(cause));
             assert_eq!(sh.ask("ls -A bin/.kup", &[]), "");

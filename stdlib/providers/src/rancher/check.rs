@@ -227,7 +227,7 @@ mod tests {
             );
             assert_eq!(
                 judged(distribution, version, &[(archive, "bbbb")]).await.unwrap_err(),
-                format!("{place}/{archive} on n1 is not that of {version}")
+                format!("{place}/{archive} on n1 does not belong to {version}")
             );
             // Its name says nothing, so a person must know.
             let renamed = judged(distribution, version, &[("images-1.33.tar.gz", "bbbb")]).await;
@@ -244,10 +244,10 @@ mod tests {
         assert_eq!(judge("ActiveState=inactive\nUnitFileState=\n").await, Ok(()), "there is no such unit");
         assert_eq!(judge("ActiveState=inactive\nUnitFileState=disabled\n").await, Ok(()));
         let active = judge("ActiveState=active\nUnitFileState=enabled\n").await.unwrap_err();
-        assert_eq!(active, "Rancher manages n1: its unit rancher-system-agent is active");
+        assert_eq!(active, "Rancher manages n1: the unit rancher-system-agent is active");
         for state in ["inactive", "failed", "activating"] {
             let stopped = judge(&format!("ActiveState={state}\nUnitFileState=enabled\n")).await.unwrap_err();
-            assert_eq!(stopped, "Rancher manages n1: its unit rancher-system-agent is enabled");
+            assert_eq!(stopped, "Rancher manages n1: the unit rancher-system-agent is enabled");
         }
     }
 
@@ -266,7 +266,7 @@ mod tests {
         let refused = judge("rancher/k3s-upgrade", json!({})).await.unwrap_err();
         assert_eq!(
             refused,
-            "the system-upgrade-controller upgrades n1 and others, too: plan system-upgrade/server"
+            "the system-upgrade-controller also upgrades n1 and other nodes, with plan system-upgrade/server"
         );
         assert_eq!(judge("rancher/k3s-upgrade", json!({ "matchLabels": { "pool": "b" } })).await, Ok(()));
         assert_eq!(judge("example/patch-os", json!({})).await, Ok(()), "it upgrades something else");
@@ -292,11 +292,11 @@ mod tests {
         };
         assert_eq!(
             judge(&K3S, "k3s", "ActiveState=inactive\nUnitFileState=enabled\n").await,
-            "n1 runs k3s-agent, but its unit k3s is also enabled: the node can break at its next boot; \
+            "n1 runs k3s-agent, but the unit k3s is also enabled: the node may break on its next boot; \
              run `systemctl disable --now k3s` on n1"
         );
         let active = judge(&RKE2, "k3s-agent", "ActiveState=active\nUnitFileState=disabled\n").await;
-        assert!(active.starts_with("n1 runs rke2-agent, but its unit k3s-agent is also active"), "{active}");
+        assert!(active.starts_with("n1 runs rke2-agent, but the unit k3s-agent is also active"), "{active}");
         // The installer of RKE2 writes both units on every node.
         assert_eq!(judge(&RKE2, "rke2-server", "ActiveState=inactive\nUnitFileState=disabled\n").await, "");
     }

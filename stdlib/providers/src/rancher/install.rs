@@ -113,7 +113,7 @@ mod tests {
         assert!(INSTALL.check(&cx).await.is_ok(), "an agent can go back");
         Arc::make_mut(cx.node.as_mut().unwrap()).control_plane = true;
         let refused = INSTALL.check(&cx).await.unwrap_err();
-        assert!(refused.certain && refused.message.contains("cannot go back to v1.32.4+k3s1"), "{refused:?}");
+        assert!(refused.certain && refused.message.contains("cannot be downgraded to v1.32.4+k3s1"), "{refused:?}");
     }
 
     fn agent(listed: &str) -> Fixture {
@@ -169,7 +169,7 @@ mod tests {
         let fixture = agent("0000");
         let failure = perform(&INSTALL, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-        assert!(failure.message.contains("the release lists 0000"), "{}", failure.message);
+        assert!(failure.message.contains("expected 0000"), "{}", failure.message);
         assert!(!fixture.sent().contains("mv -f"));
     }
 

@@ -73,7 +73,7 @@ mod tests {
         cx.inventory = inventory.into();
         let failure = check(&cx).await.unwrap_err();
         assert!(failure.message.contains("n1 has no kubeadm.exe on its PATH"), "{failure:?}");
-        assert!(failure.hint.contains("PATH of the machine"));
+        assert!(failure.hint.contains("system PATH"));
     }
 
     #[tokio::test]
@@ -106,8 +106,8 @@ mod tests {
         let failure = check(&cx).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "n1: kubelet has --pod-infra-container-image, which is gone since v1.35: C:\\k\\StartKubelet.ps1; \
-             n1: kubelet has --keep-terminated-pod-volumes, which is gone since v1.31: C:\\var\\lib\\kubelet\\kubeadm-flags.env"
+            "n1: kubelet uses --pod-infra-container-image, which was removed in v1.35: C:\\k\\StartKubelet.ps1; \
+             n1: kubelet uses --keep-terminated-pod-volumes, which was removed in v1.31: C:\\var\\lib\\kubelet\\kubeadm-flags.env"
         );
     }
 }

@@ -99,7 +99,7 @@ mod tests {
         for from in ["-K", "--config=/x", "mirror", "-o://x"] {
             Arc::make_mut(&mut cx.args).insert("from".into(), Value::Text(from.into()));
             let failure = perform(&InstallKubeadm, &cx).await.unwrap_err();
-            assert_eq!(failure.message, format!("`{from}` is no address"));
+            assert_eq!(failure.message, format!("`{from}` is not a URL"));
         }
         assert_eq!(fixture.sent(), "");
     }

@@ -86,7 +86,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Problem>
         "StartPending" | "StopPending" | "ContinuePending" => {
             Ok(Some(format!("waiting for the kubelet on {} to start", host.name).into()))
         }
-        other => Err(Failure::transient(format!("the kubelet on {} keeps crashing: {other}", host.name))
+        other => Err(Failure::transient(format!("the kubelet on {} is crash-looping: {other}", host.name))
             // If the kubelet exits immediately, a service wrapper may set the state to `Paused`: nssm: service.cpp, throttle_restart
             .with_hint(format!(
                 "see C:\\var\\log\\kubelet and `Get-EventLog -LogName System -Newest 40` on {}",

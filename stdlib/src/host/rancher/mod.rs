@@ -145,7 +145,7 @@ mod tests {
         assert!(version(&K3S, "v1.34.2+k3s1").is_ok() && version(&RKE2, "v1.34.2+rke2r10").is_ok());
         assert_eq!(
             version(&K3S, "v1.34.2").unwrap_err(),
-            "v1.34.2 is not a release of k3s; its versions look like v1.34.2+k3s1; see its releases for the number"
+            "v1.34.2 is not a valid k3s version; versions look like v1.34.2+k3s1; see the release page for the suffix"
         );
         assert!(version(&RKE2, "v1.34.2+k3s1").unwrap_err().contains("v1.34.2+rke2r1"));
     }
@@ -167,7 +167,7 @@ mod tests {
         let fixture =
             Fixture::default().ends("k3s kubectl get --raw /readyz", 1, "", "error: no kubeconfig\n");
         let reason = K3S.unready(&Host::of(&fixture.step(&[])).unwrap(), "k3s").await;
-        assert_eq!(reason.unwrap().parts(), ["the apiserver of n1 is not ready", "error: no kubeconfig"]);
+        assert_eq!(reason.unwrap().parts(), ["the API server on n1 is not ready", "error: no kubeconfig"]);
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ async fn refuses_an_expired_certificate_and_warns_before() {
     let failure = judged(with(EXPIRED), SOON).await.unwrap_err();
     assert_eq!(
         failure.message,
-        "n1: the certificate in /etc/kubernetes/kubelet.conf expired on 2020-03-04, so the kubelet cannot start again"
+        "n1: the certificate in /etc/kubernetes/kubelet.conf expired on 2020-03-04, so the kubelet cannot restart"
     );
     assert!(failure.hint.contains("client-key: /var/lib/kubelet/pki/kubelet-client-current.pem"));
     assert_eq!(judged(with(VALID), SOON).await.unwrap(), "well");
@@ -49,7 +49,7 @@ async fn refuses_an_expired_certificate_and_warns_before() {
 #[tokio::test]
 async fn refuses_the_certificate_of_another_user() {
     let failure = judged(with(ADMIN), SOON).await.unwrap_err();
-    assert!(failure.message.contains("has the certificate of `kubernetes-admin`"), "{failure:?}");
+    assert!(failure.message.contains("contains a certificate for `kubernetes-admin`"), "{failure:?}");
     assert!(failure.hint.contains("--client-name system:node:n1"), "{failure:?}");
 }
 

@@ -280,7 +280,7 @@ mod tests {
     async fn refuses_other_changes_with_a_hint() {
         for (file, path, hint) in [
             ("kubernetesVersion: v1.34.2", "kubernetesVersion", "std/kubeadm-minor"),
-            ("featureGates: { EtcdLearnerMode: true }", "EtcdLearnerMode, which is gone", "`null`"),
+            ("featureGates: { EtcdLearnerMode: true }", "EtcdLearnerMode, which was removed", "`null`"),
             ("networking: { podSubnet: 10.0.0.0/8 }", "networking.podSubnet", "flags"),
             ("apiServer: { certSANs: [a.b] }", "apiServer.certSANs", "certs apiserver"),
             ("etcd: { local: { dataDir: /data } }", "etcd.local.dataDir", "move its data"),
@@ -296,7 +296,7 @@ mod tests {
     async fn skips_a_file_without_this_kind_and_rejects_one_without_any() {
         let fixture = cluster("kind: KubeletConfiguration\nmaxPods: 150\n");
         assert!(matches!(UPLOAD.check(&fixture.step(&[from()])).await, Ok(Check::Done(_))));
-        for (file, why) in [("a: [", "/playbooks/c.yaml: it is not YAML at line "), ("a: 1\n", "has neither")]
+        for (file, why) in [("a: [", "/playbooks/c.yaml: invalid YAML at line "), ("a: 1\n", "contains neither")]
         {
             let failure = UPLOAD.check(&cluster(file).step(&[from()])).await.unwrap_err();
             assert!(failure.message.contains(why), "{failure:?}");

@@ -121,6 +121,6 @@ mod tests {
             }),
         );
         let failure = WriteKubeletConfiguration.check(&fixture.step(&[])).await.unwrap_err();
-        assert!(failure.hint.contains("was not set up by kubeadm"), "{failure:?}");
+        assert!(failure.hint.contains("kubeadm did not set up this kubelet"), "{failure:?}");
     }
 }

@@ -291,12 +291,12 @@ mod tests {
         let [at, since] = [1, 0].map(Value::Number);
         let handle = record([("at", at), ("was", Value::Text(String::new())), ("since", since)]);
         let failure = WriteStaticPods.poll(&cx, &handle).await.unwrap_err();
-        assert_eq!(failure.message, "kube-apiserver of n1 does not start with the new configuration");
+        assert_eq!(failure.message, "kube-apiserver on n1 does not start with the new configuration");
         change("/api/v1/nodes/n1", 1, "Unknown");
         let failure = WriteStaticPods.poll(&cx, &handle).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "kube-apiserver of n1 is not Ready <- node n1 is not Ready (NodeStatusUnknown) since 2026-11-21 12:01 UTC"
+            "kube-apiserver on n1 is not Ready <- node n1 is NotReady (NodeStatusUnknown) since 2026-11-21 12:01 UTC"
         );
         assert!(!failure.hint.contains("flag"), "{}", failure.hint);
     }

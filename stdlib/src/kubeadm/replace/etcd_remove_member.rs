@@ -123,9 +123,9 @@ mod tests {
     #[tokio::test]
     async fn keeps_a_member_that_the_others_need() {
         for (members, sick, why) in [
-            (2, &[][..], "etcd has 2 members, and needs two without n1"),
-            (3, &[2], "1 of 2 others are well, and 2 are needed"),
-            (5, &[2, 3], "2 of 4 others are well, and 3 are needed"),
+            (2, &[][..], "etcd has 2 members, but two must remain after n1 is removed"),
+            (3, &[2], "1 of 2 other members are healthy, but 2 are needed"),
+            (5, &[2, 3], "2 of 4 other members are healthy, but 3 are needed"),
         ] {
             let (fixture, cx) = etcd(members, sick);
             for failure in [

@@ -284,7 +284,7 @@ mod tests {
     #[tokio::test]
     async fn an_incomplete_control_plane_node_has_not_joined() {
         let failure = again(true, json!({})).await.unwrap_err();
-        assert!(failure.message.contains("is not a complete node"), "{failure:?}");
+        assert!(failure.message.contains("is not a working node"), "{failure:?}");
         assert!(matches!(again(true, json!({ MARK: "" })).await, Ok(Progress::Done(_))));
         assert!(matches!(again(false, json!({})).await, Ok(Progress::Done(_))));
     }

@@ -115,7 +115,7 @@ mod tests {
     async fn does_nothing_if_the_node_is_already_gone() {
         let fixture = Fixture::default();
         let said = perform(&ResetNode, &fixture.step(&[])).await.unwrap();
-        assert_eq!(said.as_text(), Some("n1 is in no cluster"));
+        assert_eq!(said.as_text(), Some("n1 is not part of a cluster"));
         let said = perform(&DeleteNode, &fixture.step(&[])).await.unwrap();
         assert_eq!(said.as_text(), Some("the cluster has no node n1"));
         assert_eq!(fixture.sent(), "");

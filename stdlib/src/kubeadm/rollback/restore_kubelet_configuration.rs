@@ -169,7 +169,7 @@ mod tests {
         let Ok(Check::Done(why)) = RestoreKubeletConfiguration.check(&cx).await else {
             panic!("it continues with the one before")
         };
-        assert_eq!(why, "it is back");
+        assert_eq!(why, "already restored");
         RestoreKubeletConfiguration.undo(&cx, &before).await.unwrap();
         assert_eq!(fixture.content(CONFIG).as_deref(), Some("new\n"));
     }
@@ -191,7 +191,7 @@ mod tests {
     async fn does_nothing_for_an_old_kubelet_or_without_a_backup() {
         for (running, listing, why) in [
             ("v1.33.4", ALL, "the kubelet is not newer than v1.33.4"),
-            ("v1.34.2", "kubeadm-kubelet-config1\n", "kubeadm has saved no other configuration"),
+            ("v1.34.2", "kubeadm-kubelet-config1\n", "kubeadm has no backup of a different configuration"),
         ] {
             let said =
                 perform(&RestoreKubeletConfiguration, &node(running, listing).step(&to())).await.unwrap();

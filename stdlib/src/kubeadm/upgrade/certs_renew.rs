@@ -161,7 +161,7 @@ mod tests {
     async fn renews_certificates_and_restarts_each_static_pod() {
         let fixture = fixture(&[20, 20, 365]);
         let value = perform(&CertsRenew, &step(&fixture)).await.unwrap();
-        assert_eq!(value.to_string(), "first to end: apiserver 365 days");
+        assert_eq!(value.to_string(), "next expiry: apiserver expires in 365 days");
         let sent = fixture.sent();
         let stops: Vec<&str> = sent.lines().filter(|line| line.starts_with("crictl stop")).collect();
         assert_eq!(
@@ -187,6 +187,6 @@ mod tests {
     #[tokio::test]
     async fn fails_if_the_new_certificates_do_not_last_longer() {
         let failure = perform(&CertsRenew, &step(&fixture(&[20]))).await.unwrap_err();
-        assert_eq!(failure.message, "kubeadm renewed the certificates, and still apiserver 20 days");
+        assert_eq!(failure.message, "kubeadm renewed the certificates, but apiserver expires in 20 days");
     }
 }

@@ -211,22 +211,22 @@ mod tests {
     #[test]
     fn passes_at_every_point_of_the_upgrade() {
         for (servers, configured, text) in [
-            (["v1.33.4", "v1.33.4"], "", "v1.34.4 can behave like v1.33 until you finish the upgrade"),
-            (["v1.33.4", "v1.33.4"], "v1.33", "v1.34.4 can behave like v1.33 until you finish the upgrade"),
+            (["v1.33.4", "v1.33.4"], "", "v1.34.4 can emulate v1.33 until you finish the upgrade"),
+            (["v1.33.4", "v1.33.4"], "v1.33", "v1.34.4 can emulate v1.33 until you finish the upgrade"),
             (
                 ["v1.34.4 as v1.33", "v1.33.4"],
                 "v1.33",
-                "v1.34.4 can behave like v1.33 until you finish the upgrade",
+                "v1.34.4 can emulate v1.33 until you finish the upgrade",
             ),
             (
                 ["v1.34.4 as v1.33", "v1.34.4 as v1.33"],
                 "",
-                "v1.34.4 can behave like v1.33 until you finish the upgrade",
+                "v1.34.4 can emulate v1.33 until you finish the upgrade",
             ),
             (
                 ["v1.34.4", "v1.34.4 as v1.33"],
                 "",
-                "the way back to v1.33 is closed, and the upgrade continues",
+                "the rollback window for v1.33 is closed, and the upgrade continues",
             ),
             (["v1.34.4", "v1.34.4"], "", "already v1.34.4"),
         ] {
@@ -241,22 +241,22 @@ mod tests {
     #[test]
     fn refuses_what_would_not_be_a_way_back() {
         for (to, servers, configured, etcd, text) in [
-            ("v1.34.4", ["v1.34.2", "v1.34.2"], "", "3.6.5-0", "has the minor version of the cluster"),
+            ("v1.34.4", ["v1.34.2", "v1.34.2"], "", "3.6.5-0", "is a patch upgrade, so there is no older minor version to emulate"),
             (
                 "v1.34.4",
                 ["v1.34.4", "v1.33.4"],
                 "",
                 "3.6.5-0",
-                "of cp2 is v1.33.4 and that of cp1 already behaves like v1.34",
+                "on cp2 is v1.33.4, but the one on cp1 already acts as v1.34",
             ),
-            ("v1.31.9", ["v1.30.9", "v1.30.9"], "", "3.5.15-0", "v1.31 cannot behave like v1.30"),
-            ("v1.35.1", ["v1.34.4 as v1.33", "v1.34.4"], "", "3.6.5-0", "of cp1 behaves like v1.33"),
+            ("v1.31.9", ["v1.30.9", "v1.30.9"], "", "3.5.15-0", "v1.31 cannot emulate v1.30"),
+            ("v1.35.1", ["v1.34.4 as v1.33", "v1.34.4"], "", "3.6.5-0", "on cp1 acts as v1.33"),
             (
                 "v1.34.4",
                 ["v1.33.4", "v1.33.4"],
                 "v1.32",
                 "3.5.21-0",
-                "kube-apiserver behave like v1.32, not like v1.33",
+                "kube-apiserver emulate v1.32, not v1.33",
             ),
             ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "3.5.15-0", "etcd of cp1 is 3.5.15-0"),
             ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "latest", "etcd of cp1 is latest"),
@@ -277,11 +277,11 @@ mod tests {
         let failure = judged(&switched, "v1.33", Some("r1")).unwrap_err();
         assert_eq!(
             failure.message,
-            "the kube-apiserver of cp1 is v1.34.4 and behaves like v1.33: run r1 did this, and only that run can undo it"
+            "kube-apiserver v1.34.4 on cp1 emulates v1.33: run r1 started this upgrade, and only that run can roll it back"
         );
         assert!(failure.hint.starts_with("`kup rollback r1` restores v1.33"), "{failure:?}");
         let failure = judged(&switched, "v1.33", None).unwrap_err();
-        assert!(failure.message.contains("no run of kup did this"), "{failure:?}");
+        assert!(failure.message.contains("no kup run started this upgrade"), "{failure:?}");
         // The other run has changed no node yet, or this run or the other one finishes the upgrade.
         assert!(judged(&["v1.33.4", "v1.33.4"], "v1.33", Some("r1")).is_ok());
         assert!(judged(&["v1.34.4 as v1.33", "v1.34.4 as v1.33"], "", Some("r1")).is_ok());

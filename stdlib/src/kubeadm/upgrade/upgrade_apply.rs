@@ -191,12 +191,12 @@ mod tests {
         // Another run has started the same upgrade again.
         CLUSTER.set_way_back(&fixture.cluster.client(), Some("r2")).await.unwrap();
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();
-        assert_eq!(failure.message, "run r2 has continued this upgrade, so this run cannot undo it");
+        assert_eq!(failure.message, "run r2 continued this upgrade, so this run cannot roll it back");
         CLUSTER.set_way_back(&fixture.cluster.client(), None).await.unwrap();
         // Another run has finished the upgrade.
         fixture.cluster.control_plane("n2", "v1.34.4");
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();
-        assert!(failure.message.contains("of n2 already behaves like v1.34"), "{failure:?}");
+        assert!(failure.message.contains("on n2 already acts as v1.34"), "{failure:?}");
     }
 
     #[tokio::test]
@@ -212,7 +212,7 @@ mod tests {
         }
         let cx = step(&fixture);
         let Ok(Check::Needs { current, .. }) = KubeadmApply.check(&cx).await else { panic!() };
-        assert_eq!(current, "kube-apiserver behaves like v1.33");
+        assert_eq!(current, "kube-apiserver emulating v1.33");
         perform(&KubeadmApply, &cx).await.unwrap();
         assert!(fixture.sent().contains("kubeadm upgrade apply v1.34.4 --yes --skip-phases=addon --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration\n"));
     }

@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
-            "a configuration must be upgraded by hand: kubeproxy.config.k8s.io from v1alpha1 to v1"
+            "a component config needs a manual upgrade: kubeproxy.config.k8s.io from v1alpha1 to v1"
         );
     }
 
