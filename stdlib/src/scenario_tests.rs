@@ -170,7 +170,11 @@ fn a_node_that_a_user_cordoned_stays_cordoned() {
         s.run("drain", "w1", &[]).await.unwrap();
         assert_eq!(s.shop("w1").await, 0);
         let text = s.run("uncordon", "w1", &[]).await.unwrap();
-        assert!(text.to_string().contains("; warning: w1 stays unschedulable until you run `kubectl uncordon w1`"), "{text}");
+        assert!(
+            text.to_string()
+                .contains("; warning: w1 stays unschedulable until you run `kubectl uncordon w1`"),
+            "{text}"
+        );
         assert!(s.cordoned("w1").await);
     });
 }

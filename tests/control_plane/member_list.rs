@@ -110,9 +110,7 @@ fn after_a_kill_the_plan_names_the_list_and_each_next_run_removes_it() {
             // kubeadm ends by itself, and the lock expires.
             tokio::time::sleep(Duration::from_secs(600)).await;
             assert!(has_list(&lock(&cluster.world), "cp2"));
-            assert!(
-                said(&cluster, MINOR, &[TARGET]).await.contains("its API server uses all etcd members")
-            );
+            assert!(said(&cluster, MINOR, &[TARGET]).await.contains("its API server uses all etcd members"));
             assert_eq!(blockers(&cluster, MINOR, &[TARGET]).await, "");
 
             let job = Job { playbook, given, shape: "" };

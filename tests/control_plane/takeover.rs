@@ -302,7 +302,11 @@ fn kube_vip_keeps_running_for_a_service_that_only_its_node_can_serve() {
 
             let (outcome, events) = Work::on(&cluster, &[]).await.result().await;
             assert_eq!(outcome, Outcome::Done, "{events}");
-            assert_eq!(events.contains("Service shop/web has `externalTrafficPolicy: Local`"), stays, "{events}");
+            assert_eq!(
+                events.contains("Service shop/web has `externalTrafficPolicy: Local`"),
+                stays,
+                "{events}"
+            );
             assert_eq!(commands(&cluster, "cp1").contains(VIP_MANIFEST), !stays);
         });
     }

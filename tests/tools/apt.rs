@@ -247,7 +247,7 @@ fn an_expired_key_is_replaced_from_a_mirror_whose_login_only_root_can_read() {
     sim::runtime().block_on(async {
         let failure = async |verb: &str, key: &str| begin(&system.step(key), verb).await.err();
         for (verb, cause) in
-            [("check packages", "ended on 2020-01-31"), ("package repository", "has expired")]
+            [("check packages", "expired on 2020-01-31"), ("package repository", "has expired")]
         {
             let failure = failure(verb, "keep").await.unwrap();
             assert!(failure.message.contains(cause) && failure.hint.contains("key=fetch"), "{failure:?}");

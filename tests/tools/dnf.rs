@@ -431,7 +431,7 @@ fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
     sim::runtime().block_on(async {
         let check = async || format!("{:?}", system.change("check packages", &[version("v1.34.2")]).await);
         let before = check().await;
-        assert!(before.contains("the signing key in the rpm database ended on 2020-01-31"), "{before}");
+        assert!(before.contains("the signing key in the rpm database expired on 2020-01-31"), "{before}");
         system
             .change("package repository", &[minor("v1.34"), ("key", Value::Word("fetch".into()))])
             .await

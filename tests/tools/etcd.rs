@@ -289,8 +289,8 @@ fn goes_through_all(tools: Tools, version: &str) {
     let members = Arc::new(members);
     sim::runtime().block_on(async {
         let well = perform(&members, "check etcd", "e1", &[]).await.expect("it is well").to_string();
-        assert!(well.starts_with(&format!("3 members of etcd {version}")), "{well}");
-        assert!(well.contains(" well, external"), "{well}");
+        assert!(well.starts_with(&format!("3 etcd members healthy ({version}")), "{well}");
+        assert!(well.contains(", external)"), "{well}");
 
         let waste = [("waste", Value::Share(8000))];
         let first = leader(&members).await;

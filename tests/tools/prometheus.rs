@@ -46,10 +46,10 @@ fn a_gate_works_with_a_real_prometheus() {
     assert!(ran.stdout.contains("timed out after 3s, waiting for 1 found"), "{}", ran.stdout);
     let wrong = format!("gate prometheus \"sum(\" {url}");
     let ran = run(&book(&wrong)).unwrap().exits(3);
-    assert!(ran.stdout.contains("Prometheus cannot answer this query"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("Prometheus cannot evaluate this query"), "{}", ran.stdout);
     let scalar = format!("gate prometheus \"1\" {url}");
     let ran = run(&book(&scalar)).unwrap().exits(3);
-    assert!(ran.stdout.contains("the query gives a scalar"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("the query returns a scalar"), "{}", ran.stdout);
 }
 
 #[test]

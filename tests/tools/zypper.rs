@@ -175,7 +175,7 @@ fn kubernetes_is_downloaded_upgraded_and_rolled_back_with_zypper_and_its_locks()
     sim::runtime().block_on(async {
         let target = [version("v1.34.2")];
         let pattern = system.change("check packages", &target).await.unwrap_err();
-        assert!(pattern.message.contains("the lock `kube*` keeps kubeadm"), "{pattern:?}");
+        assert!(pattern.message.contains("the lock `kube*` covers kubeadm"), "{pattern:?}");
         system.types("zypper -n removelock 1");
         system.types("zypper -n addlock kubeadm kubelet");
         system.change("check packages", &target).await.unwrap();
@@ -286,7 +286,7 @@ fn an_expired_key_of_zypper_is_reported_and_replaced() {
         // The first check must leave the key as it is.
         check().await;
         let before = check().await;
-        assert!(before.contains("the signing key in the rpm database ended on 2020-01-31"), "{before}");
+        assert!(before.contains("the signing key in the rpm database expired on 2020-01-31"), "{before}");
 
         let fetch = [minor("v1.34"), ("key", Value::Word("fetch".into()))];
         system.change("package repository", &fetch).await.unwrap();

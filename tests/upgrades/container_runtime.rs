@@ -139,7 +139,7 @@ fn a_step_that_containerd_does_not_support_blocks_the_upgrade() {
     assert!(text == "blocked: containerd does not support upgrading from 1.7.27 to 2.2", "{text}");
 
     let text = findings(shape!("containerd = \"1.6.39\"\n"), &[], WITHOUT);
-    assert!(text.contains("go to 2.0.9 first") && !text.contains("container_runtime"), "{text}");
+    assert!(text.contains("upgrade to 2.0.9 first") && !text.contains("container_runtime"), "{text}");
     let text = findings(APT, &[], &[("target", "v1.36.8"), ("container_runtime", "latest")]);
     assert!(text.contains("blocked: `latest` is not a valid containerd version"), "{text}");
 }
@@ -150,11 +150,16 @@ fn the_plan_names_the_settings_that_the_new_release_lacks_or_deprecates() {
 
     let text = with("runtime_root = \"/run/runc\"\n");
     assert!(
-        text.contains("blocked: w1: containerd 2.3.9 no longer supports a feature in use: The `runtime_root`"),
+        text.contains(
+            "blocked: w1: containerd 2.3.9 no longer supports a feature in use: The `runtime_root`"
+        ),
         "{text}"
     );
     let text = with("runtime_type = \"io.containerd.runc.v1\"\n");
-    assert!(text.contains("blocked: w1: containerd 2.3.9 cannot start pods with a v1 `runtime_type`"), "{text}");
+    assert!(
+        text.contains("blocked: w1: containerd 2.3.9 cannot start pods with a v1 `runtime_type`"),
+        "{text}"
+    );
     let text = with("[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.a]\nendpoint = []\n");
     assert!(
         !text.contains("blocked") && text.contains("warning: w1: containerd warns: The `mirrors`"),
@@ -260,7 +265,8 @@ fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default(
         .prints("containerd 1.7.27 to 2.3.9, keeping the old open-file limit");
 
     let ran = kup.run(&format!("run {PLAN} --set turn_off=old_limits --yes")).exits(0);
-    ran.prints("containers can open only 1,024 files").prints("the open-files limit in pods is 1024");
+    ran.prints("containers can open only 1,024 files")
+        .prints("the open-files limit in pods changed from 1048576 to 1024");
 }
 
 #[test]
@@ -387,7 +393,10 @@ fn the_plan_finds_different_cgroup_drivers_in_both_directions() {
                 .await;
         format!("{:?}", plan.risks)
     });
-    assert!(ran.contains("the kubelet uses the cgroup driver cgroupfs, but containerd uses systemd"), "{ran}");
+    assert!(
+        ran.contains("the kubelet uses the cgroup driver cgroupfs, but containerd uses systemd"),
+        "{ran}"
+    );
 }
 
 #[test]

@@ -526,10 +526,7 @@ mod tests {
             "status": { "disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1 } });
         fixture.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
         let failure = crate::node_groups::check(Part::NodePool, &step(&fixture)).await.unwrap_err();
-        assert!(
-            failure.message.ends_with("PDB shop/db blocks the eviction of pod shop/db-0"),
-            "{failure:?}"
-        );
+        assert!(failure.message.ends_with("PDB shop/db blocks the eviction of pod shop/db-0"), "{failure:?}");
         assert!(failure.hint.starts_with("another run will not upgrade it"), "{failure:?}");
     }
 }

@@ -487,16 +487,10 @@ mod tests {
         };
 
         let Ok(Progress::Noted(note)) = poll(&state_of("Successful", "")).await else { panic!() };
-        assert!(
-            note.to_string()
-                .contains("cannot read the version of the new nodes: cannot list the nodes")
-        );
+        assert!(note.to_string().contains("cannot read the version of the new nodes: cannot list the nodes"));
 
         let failure = poll(&state_of("Failed", r#"{"errorCode":"PodEvictionFailure"}"#)).await.unwrap_err();
-        assert!(
-            failure.message.contains("whether a PDB is the cause: cannot list"),
-            "{failure:?}"
-        );
+        assert!(failure.message.contains("whether a PDB is the cause: cannot list"), "{failure:?}");
     }
 
     #[tokio::test]
@@ -671,7 +665,9 @@ mod tests {
         let old = r#"{"clusterVersions":[{"clusterVersion":"1.33"},{"clusterVersion":"1.32"}]}"#;
         assert_eq!(judge(old).await, "EKS does not offer 1.34; it offers 1.33, 1.32");
         assert_eq!(judge(r#"{"clusterVersions":[{"clusterVersion":"1.35"}]}"#).await, "");
-        assert!(judge("no JSON").await.contains("warning: cannot check whether EKS offers 1.34"));
+        assert!(
+            judge("did not print valid JSON").await.contains("warning: cannot check whether EKS offers 1.34")
+        );
 
         let group = r#"{"nodegroup":{"version":"1.32","status":"ACTIVE","amiType":"AL2_x86_64"}}"#;
         assert!(check("1.33", group, "{}", "refuse").await.unwrap_err().contains("runs Amazon Linux 2"));

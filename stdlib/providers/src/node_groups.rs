@@ -247,7 +247,8 @@ mod tests {
         let text = "2 node pools at the target version; note: node pool batch was excluded; note: node pool old was excluded";
         let said = check(Part::NodePool, &cx).await.unwrap().to_string();
         assert!(
-            said.starts_with(text) && said.contains("warning: the old version remains on 1 node: n2 (v1.33.4)"),
+            said.starts_with(text)
+                && said.contains("warning: the old version remains on 1 node: n2 (v1.33.4)"),
             "{said}"
         );
         // The pool has nodes, although the inventory does not contain them.
@@ -257,8 +258,7 @@ mod tests {
         let fixture = Fixture::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).only.push("n3".to_string());
-        let text =
-            "2 node pools at the target version; note: node pool old was excluded; note: node pool web was excluded";
+        let text = "2 node pools at the target version; note: node pool old was excluded; note: node pool web was excluded";
         assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
     }
 

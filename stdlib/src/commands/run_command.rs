@@ -69,7 +69,10 @@ mod tests {
         assert_eq!(failure.class, Class::Unknown);
         assert_eq!(
             (failure.message.as_str(), &*failure.hint),
-            ("the command succeeded on n1, but its output was lost when kup stopped", "`kup retry` runs it again")
+            (
+                "the command succeeded on n1, but its output was lost when kup stopped",
+                "`kup retry` runs it again"
+            )
         );
         assert_eq!(fixture.sent(), "");
         cx.again = true;

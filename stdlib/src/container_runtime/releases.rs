@@ -247,7 +247,7 @@ mod tests {
         };
         assert_eq!(hint("1.7.28", "2.2", &["2.2.1", "1.7.12"]), None);
         assert!(hint("1.7.28", "2.2", &["2.3.6", "2.2.1"]).unwrap().starts_with("name 2.3.6 instead"));
-        assert!(hint("1.6.20", "2.3", &["2.3.6", "1.7.28"]).unwrap().starts_with("go to 1.7.28 first"));
+        assert!(hint("1.6.20", "2.3", &["2.3.6", "1.7.28"]).unwrap().starts_with("upgrade to 1.7.28 first"));
     }
 
     #[test]

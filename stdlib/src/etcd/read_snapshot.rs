@@ -148,7 +148,8 @@ mod tests {
         let mut damaged = good.clone();
         damaged[100] ^= 1;
         let two_hashes = [&good[..], &Sha256::digest(&good)[..]].concat();
-        let cause = "/playbooks/s.db on this machine cannot be restored: its integrity hash is missing or wrong";
+        let cause =
+            "/playbooks/s.db on this machine cannot be restored: its integrity hash is missing or wrong";
         for (content, message) in [
             (None, "snapshot /playbooks/s.db does not exist on this machine"),
             (Some(&b""[..]), "/playbooks/s.db on this machine cannot be restored: it is empty"),

@@ -303,14 +303,20 @@ mod tests {
             "{text}"
         );
         assert!(
-            pinned("3.5.10", "3.5.10-0", "v1.31.2").unwrap_err().contains("kubeadm requires 3.5.11 since v1.31")
+            pinned("3.5.10", "3.5.10-0", "v1.31.2")
+                .unwrap_err()
+                .contains("kubeadm requires 3.5.11 since v1.31")
         );
         assert!(pinned("3.5.16", "3.6.5-0", "v1.34.2").unwrap_err().contains("should be at 3.5.20"));
     }
 
     #[test]
     fn a_single_member_cannot_skip_a_minor_either() {
-        assert!(check("3.5.24", 1, "v1.37.1").unwrap_err().contains("etcd must be upgraded one minor version at a time"));
+        assert!(
+            check("3.5.24", 1, "v1.37.1")
+                .unwrap_err()
+                .contains("etcd must be upgraded one minor version at a time")
+        );
         assert_eq!(check("3.6.8", 1, "v1.37.1").unwrap(), "well");
     }
 
@@ -320,7 +326,9 @@ mod tests {
         assert!(check("3.5.4", 1, "").unwrap().starts_with("well; warning: etcd 3.5.4: a member that stops"));
         assert_eq!(check("3.5.24", 3, "").unwrap(), "well");
         assert_eq!(check("3.4.23", 3, "v1.33.2").unwrap(), "well");
-        assert!(check("3.8.0", 1, "").unwrap().contains("kup's etcd data table only covers versions up to 3.7"));
+        assert!(
+            check("3.8.0", 1, "").unwrap().contains("kup's etcd data table only covers versions up to 3.7")
+        );
     }
 
     #[test]
@@ -388,7 +396,10 @@ mod tests {
     #[test]
     fn a_newer_server_can_have_the_older_etcd() {
         let text = bundled(["v1.32.13+1", "v1.33.4+1", "v1.32.4+1"], "v1.33.13+1").unwrap_err();
-        assert!(text.starts_with("the servers run v1.33.4+k3s1, and should be upgraded to v1.33.7+k3s3"), "{text}");
+        assert!(
+            text.starts_with("the servers run v1.33.4+k3s1, and should be upgraded to v1.33.7+k3s3"),
+            "{text}"
+        );
     }
 
     #[test]

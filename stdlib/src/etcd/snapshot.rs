@@ -464,7 +464,10 @@ mod tests {
         let alarm =
             refused(member(Fixture::default(), r#"{"alarms":[{"memberID":1,"alarm":1}]}"#, false, true))
                 .await;
-        assert_eq!((alarm.class, alarm.message.as_str()), (Class::Final, "etcd has an active alarm: NOSPACE"));
+        assert_eq!(
+            (alarm.class, alarm.message.as_str()),
+            (Class::Final, "etcd has an active alarm: NOSPACE")
+        );
         let learner = refused(member(Fixture::default(), "{}", true, true)).await;
         assert_eq!(learner.message, "etcd member n2 is still a learner");
         let sick = refused(member(Fixture::default(), "{}", false, false)).await;

@@ -163,9 +163,6 @@ mod tests {
         assert_eq!(of("exit code 1", "one\ntwo\n\n"), "exit code 1 <- output: two");
         assert_eq!(of("`lb`: no pool", "Error: no pool\nUsage:"), "`lb`: no pool");
         assert_eq!(of("exit code 1", ""), "exit code 1");
-        assert_eq!(
-            of("exit code 1", "Error: no pool:\n  web\nbye"),
-            "exit code 1 <- output: no pool: web"
-        );
+        assert_eq!(of("exit code 1", "Error: no pool:\n  web\nbye"), "exit code 1 <- output: no pool: web");
     }
 }

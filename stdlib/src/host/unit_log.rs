@@ -190,7 +190,10 @@ mod tests {
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).runtime = "containerd://2.2.0".into();
         let error = last_error(&Host::of(&cx).unwrap(), "kubelet").await.to_string();
-        assert!(error.contains("<- containerd says: \"failed to load plugin\" error=\"`mirrors`"), "{error}");
+        assert!(
+            error.contains("<- containerd logged: \"failed to load plugin\" error=\"`mirrors`"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -163,7 +163,7 @@ ca                      Dec 28, 2034 23:36 UTC   8y              no
         assert_eq!(told, ["admin.conf 12 days", "apiserver expired"]);
         assert_eq!(found.certificates.len(), 4);
         assert!(found.certificates[2].externally_managed && found.certificates[3].missing);
-        assert_eq!(found.certificate_authorities[0].remaining(), "ca 2920 days");
+        assert_eq!(found.certificate_authorities[0].remaining(), "ca expires in 2920 days");
         assert_eq!(Certificates::of_table("nothing of the kind"), None);
     }
 }

@@ -217,10 +217,7 @@ mod tests {
         let fixture = Fixture::default().says(ASK, OPENSSL);
         let script = Value::Path("./patch.sh".into());
         let failure = OsUpgrade.check(&fixture.step(&[("script", script)])).await.unwrap_err();
-        assert_eq!(
-            (failure.message.as_str(), failure.certain),
-            ("/playbooks/patch.sh does not exist", true)
-        );
+        assert_eq!((failure.message.as_str(), failure.certain), ("/playbooks/patch.sh does not exist", true));
     }
 
     #[tokio::test]

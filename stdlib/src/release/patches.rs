@@ -149,7 +149,8 @@ mod tests {
     fn a_patch_is_chosen_from_the_day_on_which_it_is_old_enough() {
         let young = choose(&TABLE, "v1.36", "2026-12-14").unwrap();
         assert_eq!(young.version.to_string(), "v1.36.7");
-        let reason = "the latest usable v1.36 patch, released on 2026-11-25; v1.36.8 (2026-12-08) is less than 7d old";
+        let reason =
+            "the latest usable v1.36 patch, released on 2026-11-25; v1.36.8 (2026-12-08) is less than 7d old";
         assert_eq!((young.reason.as_str(), young.warning), (reason, None));
         assert_eq!(choose(&TABLE, "v1.36", "2026-12-15").unwrap().version.to_string(), "v1.36.8");
     }
@@ -162,7 +163,10 @@ mod tests {
         assert!(choice.reason.ends_with("; v1.36.8 is marked as bad"), "{}", choice.reason);
         patches.released = [("v1.30.0".parse().unwrap(), Date::constant(2024, 4, 17))].into();
         let error = choose(&patches, "v1.30", "2026-12-20").unwrap_err();
-        assert!(error.starts_with("v1.30 has no usable patch: v1.30.0 has a known issue (`kubeadm"), "{error}");
+        assert!(
+            error.starts_with("v1.30 has no usable patch: v1.30.0 has a known issue (`kubeadm"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -169,7 +169,7 @@ fn a_killed_run_can_be_resumed_and_rolled_back() {
 
     // A second run is refused. The message names the run that holds the lock.
     let ran = run(&kup, "slow.kup").exits(7);
-    let ran = ran.says("` since 20").says("hint: check that run with `kup status`");
+    let ran = ran.says("the cluster has been locked by `").says("hint: check that run with `kup status`");
     ran.says(&run_id(&kup)).says(&format!("process {}", child.id()));
     kup.run("status").exits(0).prints("state: running");
     kup.run("runs").exits(0).prints("running");
@@ -179,7 +179,9 @@ fn a_killed_run_can_be_resumed_and_rolled_back() {
     child.wait().unwrap();
     fs::write(kup.path("go"), "").unwrap();
     let status = kup.run("status").exits(0).prints("state: interrupted while running");
-    status.prints("was running; kup will get the result from the node").prints(&format!("kup resume {}", run_id(&kup)));
+    status
+        .prints("was running; kup will get the result from the node")
+        .prints(&format!("kup resume {}", run_id(&kup)));
     kup.run("runs").exits(0).prints("interrupted");
     kup.run("resume --ssh-config ssh/config").exits(2).says("review `kup status` first");
     kup.run("resume --yes --ssh-config ssh/config").exits(0).says("done: 2 changes");
@@ -226,7 +228,7 @@ fn a_run_is_not_resumed_on_another_machine_with_the_same_name() {
 #[test]
 fn after_ctrl_c_running_steps_finish() {
     interrupted(&["INT"], |kup, ran| {
-        ran.says("stopping: ")
+        ran.says("stopping: running steps will finish, and no new ones will start")
             .says("after 1 change ")
             .says("next: kup resume ")
             .says(" --ssh-config ssh/config\n");
@@ -237,7 +239,7 @@ fn after_ctrl_c_running_steps_finish() {
 #[test]
 fn after_sigterm_running_steps_finish() {
     interrupted(&["TERM"], |kup, ran| {
-        ran.says("stopping: ").says("after 1 change ");
+        ran.says("stopping: no new steps will start").says("after 1 change ");
         assert!(kup.path("done-a").exists() && !kup.path("begun-b").exists());
     });
 }

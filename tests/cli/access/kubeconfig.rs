@@ -193,7 +193,9 @@ fn a_run_continues_only_on_its_own_cluster() {
     let why = kup.run("why --json").exits(0);
     assert_eq!(why.json()[0]["next"][0], format!("kup resume {next}"));
     let wrong = kup.run("resume --yes --kubeconfig red.conf").exits(8);
-    wrong.says("belongs to a different cluster").says("select its cluster with `--kubeconfig` or `--context`");
+    wrong
+        .says("belongs to a different cluster")
+        .says("select its cluster with `--kubeconfig` or `--context`");
     assert!(other.came().iter().all(|came| came.what.starts_with("GET ")), "{:?}", other.came());
     let kup = kup.with("ready", "");
     kup.run(&format!("resume --yes {next}")).exits(0).says("done: 1 change");

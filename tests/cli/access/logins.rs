@@ -35,7 +35,10 @@ fn a_parameter_of_the_user_works_with_a_warning() {
     let playbook = "playbook \"p\"\nparam from: string\nstage a { each node in nodes { run command \"test -n ${from}\" } }\n";
     let kup = Kup::new().with("p.kup", playbook);
     let options = format!("p.kup --sim hosts:a --set from={ADDRESS}");
-    run(&kup, &format!("plan {options}")).exits(0).says("declare it as a `secret`").prints("https://***@mirror");
+    run(&kup, &format!("plan {options}"))
+        .exits(0)
+        .says("declare it as a `secret`")
+        .prints("https://***@mirror");
     run(&kup, &format!("plan {options} --markdown")).exits(0);
     run(&kup, &format!("plan {options} --json")).exits(0).json();
     for line in [&format!("run {options} --yes"), "show", "status --json", "report"] {
@@ -45,9 +48,10 @@ fn a_parameter_of_the_user_works_with_a_warning() {
 
 #[test]
 fn a_password_in_a_destination_of_ssh_is_not_repeated() {
-    for (ssh, cause) in
-        [("ssh://ann:hunter2@w1.example:22", "contains a password"), ("ann:hunter2@w1.example", "cannot reach")]
-    {
+    for (ssh, cause) in [
+        ("ssh://ann:hunter2@w1.example:22", "contains a password"),
+        ("ann:hunter2@w1.example", "cannot reach"),
+    ] {
         let kup = Kup::new()
             .with("h.toml", format!("[[host]]\nname = \"w1\"\nssh = \"{ssh}\"\n"))
             .with("p.kup", "playbook \"p\"\nstage a { each node in nodes { run command \"true\" } }\n")
@@ -77,9 +81,9 @@ fn a_password_in_a_command_or_a_query_is_masked_and_has_a_warning() {
     let upgrade = "upgrade v1.34.2 --sim 3+1@v1.33.4 --values v.toml";
     run(&kup, &format!("{upgrade} --dry-run --steps"))
         .exits(0)
-        .says("`api_leave` has a password")
+        .says("`api_leave` contains a password or token")
         .says("`$TOKEN`");
-    run(&kup, &format!("{upgrade} --markdown")).exits(0).prints("`url` has a password");
+    run(&kup, &format!("{upgrade} --markdown")).exits(0).prints("`url` contains a password or token");
     run(&kup, &format!("{upgrade} --dry-run --json")).exits(0).json();
     run(&kup, &format!("{upgrade} --yes")).exits(3).prints("ops:***");
     for line in ["show", "show --json", "status", "status --json", "why", "report"] {
@@ -94,5 +98,5 @@ fn a_password_in_a_command_or_a_query_is_masked_and_has_a_warning() {
 fn a_masked_password_is_not_taken_for_the_real_one() {
     let line =
         "upgrade v1.34.2 --sim 3+1@v1.33.4 --set 'api_leave=lbctl -u ops:***' --set api_join=true --yes";
-    Kup::new().enter(line).exits(4).says("`api_leave` has `***`");
+    Kup::new().enter(line).exits(4).says("`api_leave` contains `***`");
 }

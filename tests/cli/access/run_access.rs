@@ -126,7 +126,10 @@ fn a_packed_run_names_the_option_that_it_had() {
         Kup::new().with("nowhere/ssh", "#!/bin/sh\necho 'Could not resolve hostname' >&2\nexit 255\n");
     other.run(&format!("runs unpack {packed}")).exits(0);
     let without_ssh = without_addresses(other);
-    without_ssh.run("rollback --yes").exits(8).says("hint: the run was started with `--ssh-config`; add the equivalent");
+    without_ssh
+        .run("rollback --yes")
+        .exits(8)
+        .says("hint: the run was started with `--ssh-config`; add the equivalent");
     assert!(kup.path("one-b").exists());
     let other = without_ssh.env("PATH", std::env::var_os("PATH").unwrap());
     other.run(&format!("rollback --yes --ssh-config {}", kup.path("ssh/config").display())).exits(0);
@@ -197,7 +200,10 @@ fn a_path_that_another_machine_has_stored_is_only_named() {
     stored["machine"] = "another machine".into();
     fs::write(&file, stored.to_string()).unwrap();
     let requests = api.came().len();
-    let hint = format!("hint: the run was started with `--kubeconfig {}`; add the equivalent", kup.path("config").display());
+    let hint = format!(
+        "hint: the run was started with `--kubeconfig {}`; add the equivalent",
+        kup.path("config").display()
+    );
     kup.run("resume --yes").exits(8).says(&hint);
     assert_eq!(api.came().len(), requests);
     kup.run("resume --yes --kubeconfig config").exits(3);

@@ -163,7 +163,7 @@ fn a_failed_rollback_names_the_steps_without_a_node_that_are_left() {
         );
         let kup = Kup::new().with("shape.toml", shape).with("p.kup", playbook(&stage));
         kup.run("run p.kup --sim shape.toml --yes").exits(0);
-        let lines = format!("\nhalf undone: w1\nnot rolled back yet: {left}\n");
+        let lines = format!("\npartly undone: w1\nnot rolled back yet: {left}\n");
         kup.run("rollback --yes").exits(6).says(&lines);
         kup.run("status").exits(0).prints(&lines);
     }

@@ -27,7 +27,7 @@ fn an_upgrade_saves_an_external_etcd_but_does_not_change_it() {
         let elsewhere = |one: &&String| one.contains(" on e") && *one != "etcd snapshot on e1";
         assert_eq!(all.iter().filter(elsewhere).collect::<Vec<_>>(), Vec::<&String>::new());
         assert!(position(&all, "restart kubelet on d2") > position(&all, "restart kubelet on cp1"));
-        assert!(ran.stdout.contains("well, external"), "{}", ran.stdout);
+        assert!(ran.stdout.contains(" healthy (") && ran.stdout.contains(", external)"), "{}", ran.stdout);
         assert!(!ran.stdout.contains("etcd is upgraded from"), "kubeadm does not upgrade an external etcd");
     }
     let shape = shape(3, 3).replace("v1.33.4", "v1.34.2");
@@ -53,7 +53,7 @@ fn an_unhealthy_etcd_member_pauses_the_upgrade_of_the_control_plane() {
     let book = kup.run("doc std/kubeadm-minor").stdout.replacen(wait, &format!("{stop}{wait}"), 1);
     let kup = kup.with("up.kup", book);
     let ran = kup.run("run up.kup --sim s.toml --json --yes --set target=v1.34.2").exits(3);
-    assert!(ran.stdout.contains("the etcd of e1 is not ready <- etcd is not running on e1"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("etcd on e1 is not ready <- etcd is not running on e1"), "{}", ran.stdout);
     assert!(!changes(&ran).iter().any(|one| one.starts_with("kubeadm upgrade")), "no apiserver must change");
 }
 

@@ -88,7 +88,11 @@ fn a_mistake_in_the_file_stops_the_plan() {
     for (kind, rest, why) in [
         ("Cluster", "apiServer: { extraArgs: { v: x } }", "must be a list of names and values"),
         ("Cluster", "apiServer: { extraArgs: [--v=2] }", "must be a list of names and values"),
-        ("Cluster", "scheduler: { extraArgs: [{ name: --v, value: x }] }", "`--v`, which is not a valid flag name"),
+        (
+            "Cluster",
+            "scheduler: { extraArgs: [{ name: --v, value: x }] }",
+            "`--v`, which is not a valid flag name",
+        ),
         ("Cluster", "scheduler: { extraArgs: [{ name: v, value: “2” }] }", "curly quotes"),
         ("Cluster", "apiServer: { extraargs: [] }", "unknown field \"apiServer.extraargs\""),
         ("Kubelet", "maxpods: 200", "unknown field \"maxpods\""),

@@ -177,10 +177,7 @@ fn the_plan_names_what_a_provider_stops_and_the_run_measures_it() {
     for (provider, given, _) in PROVIDERS {
         let kup = with_workloads(provider, front);
         let options = format!("std/{provider} --sim shape.toml {given}");
-        kup.run(&format!("plan {options}"))
-            .exits(0)
-            .prints("default/front")
-            .prints("only PDBs");
+        kup.run(&format!("plan {options}")).exits(0).prints("default/front").prints("only PDBs");
         kup.run(&format!("run {options} --yes"))
             .exits(0)
             .says("Upgraded")

@@ -64,7 +64,8 @@ fn workers_are_patched_and_rebooted_if_necessary_and_gpus_come_after_an_approval
             .prints("it may ask once")
             .prints("\n0 to ");
         let first = kup.run(&format!("run {line} --yes --json")).exits(3);
-        let first = first.says("the playbook may ask once during the run, and `--yes` does not cover approvals");
+        let first =
+            first.says("the playbook may ask once during the run, and `--yes` does not cover approvals");
         let changed = changes(&first);
         for node in ["apt1", "apt2"] {
             assert_eq!(actions_on(&changed, node), ["drain", "os upgrade", "reboot", "uncordon"], "{node}");
@@ -227,7 +228,7 @@ fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
     let line =
         format!("run std/os-patch --sim s.toml --set script=patch.sh {accept} --why tested --yes --json");
     // The new package also lowers a limit, which the test of the node finds.
-    kup.run(&line).exits(3).says("the open-files limit in pods is 1024");
+    kup.run(&line).exits(3).says("the open-files limit in pods changed from 1048576 to 1024");
     let resumed = kup.run("resume --accept node-test@open-files --why tested --yes --json").exits(0);
     assert_eq!(nodes_of(&changes(&resumed), "os upgrade").len(), 2);
 }

@@ -45,10 +45,7 @@ fn a_shipped_playbook_has_a_name_and_uses_the_current_directory() {
 #[test]
 fn doc_lists_the_playbooks_and_prints_one_as_a_template() {
     let kup = Kup::new();
-    kup.run("doc playbooks")
-        .exits(0)
-        .prints("std/workers-only")
-        .prints("Upgrades workers with an older version");
+    kup.run("doc playbooks").exits(0).prints("std/workers-only").prints("Upgrades outdated workers");
     let text = kup.run("doc std/workers-only").exits(0).stdout;
     let kup = kup.with("mine.kup", text);
     kup.run("check mine.kup").exits(0);
@@ -370,7 +367,7 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
     // A node that is left out keeps its version, and the version skew policy takes it into account.
     kup.run("run std/kubeadm-hops --sim 1+2@v1.31.4 --yes --without w2 --set target=v1.35.1")
         .exits(3)
-        .prints("the kubelet of w2 is v1.31.4: too old for v1.35.1");
+        .prints("kubelet on w2 is v1.31.4: too old for v1.35.1");
     let ran = kup.run("run std/kubeadm-hops --sim 1+2@v1.34.2 --yes --json --set target=v1.34.2").exits(0);
     assert_eq!(changes(&ran), [""; 0], "a second run has nothing to do");
     kup.run("plan std/kubeadm-hops --sim 1+2@v1.34.2 --set target=v1.33.4").exits(4).says("is a downgrade");

@@ -78,11 +78,7 @@ fn a_gate_stops_the_run_at_the_first_broken_control_plane_node() {
     for (change, gate, cause) in [
         (format!("run command \"mv {manifest} /root/\""), "control_plane", lost),
         (format!("write file \"{manifest}\" text=\"kind: Pod\""), "node", lost),
-        (
-            "run command \"systemctl stop kubelet\"".to_string(),
-            "control_plane",
-            "the service kubelet of cp1 is inactive",
-        ),
+        ("run command \"systemctl stop kubelet\"".to_string(), "control_plane", "kubelet on cp1 is inactive"),
     ] {
         let playbook = each("control_plane", &format!("{change}\nwait healthy {gate} {{ timeout 2m }}"));
         let ran = Kup::new()

@@ -26,7 +26,7 @@ fn nodes_with_dnf_get_a_new_key() {
     for playbook in ["kubeadm-and-os --set target=v1.34.2", "rollback-worker --set to=v1.32.4"] {
         let kup = Kup::new().with("s.toml", shape);
         let line = format!("run std/{playbook} --sim s.toml --fault F58@w1 --yes");
-        kup.run(&line).exits(4).says("the signing key in the rpm database ended on 2024-11-02");
+        kup.run(&line).exits(4).says("the signing key in the rpm database expired on 2024-11-02");
         kup.run(&format!("{line} --set key=fetch")).exits(0);
     }
 }

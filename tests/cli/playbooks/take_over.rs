@@ -114,9 +114,15 @@ fn a_hosts_file_that_lacks_a_server_or_has_a_foreign_one_is_refused() {
         let all = service_hosts(&cluster).unwrap();
         assert_eq!(blockers(Some(&all)).await, "[]");
         assert!(blockers(None).await.contains("no known host runs an API server"));
-        assert!(blockers(Some(&all[..2])).await.contains("the API server at 10.77.0.13 matches no known host"));
+        assert!(
+            blockers(Some(&all[..2])).await.contains("the API server at 10.77.0.13 matches no known host")
+        );
         lock(&cluster.world).nodes["cp1"].address = "10.1.1.1".into();
-        assert!(blockers(Some(&all)).await.contains("kube-apiserver on cp1 is not running, or belongs to another cluster"));
+        assert!(
+            blockers(Some(&all))
+                .await
+                .contains("kube-apiserver on cp1 is not running, or belongs to another cluster")
+        );
     });
 }
 
@@ -128,7 +134,7 @@ fn the_laws_and_the_judge_know_control_plane_hosts_that_are_not_nodes() {
             "stop.kup",
             book("each node in control_plane { run command \"systemctl stop kube-apiserver\" }"),
         );
-    kup.run("plan kubelets.kup --sim s.toml").exits(4).says("while the API server of cp1 is on v1.33");
+    kup.run("plan kubelets.kup --sim s.toml").exits(4).says("but the API server on cp1 runs v1.33");
     kup.run("plan stop.kup --sim s.toml").says("`s/cp2/run-command` cannot start: kube-apiserver on cp1");
     kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2")
         .exits(4)

@@ -49,15 +49,15 @@ fn the_pull_of_images_stops_at_the_first_failure() {
     let pull = script("stdlib/src/kubeadm/upgrade/pull.sh");
     let code = format!("{crictl}; {pull}");
     for sh in shells() {
-        assert_eq!(sh.ask(&code, &["a:1", "b *"]), "pulls a:1\npull [a:1]\npulls b *\npull [b *]\n");
+        assert_eq!(sh.ask(&code, &["a:1", "b *"]), "pulling a:1\npull [a:1]\npulling b *\npull [b *]\n");
         assert_eq!(sh.ask(&code, &[]), "");
 
         let failed = sh.run(&code, &["bad", "a:1"]);
-        assert_eq!(failed.result(), (3, "pulls bad\n"));
+        assert_eq!(failed.result(), (3, "pulling bad\n"));
         assert_eq!(failed.stderr, "denied\n");
 
         let without_crictl = sh.run(&format!("PATH=/nonexistent; {pull}"), &["a:1", "b:1"]);
-        assert_eq!(without_crictl.result(), (127, "pulls a:1\n"));
+        assert_eq!(without_crictl.result(), (127, "pulling a:1\n"));
     }
 }
 

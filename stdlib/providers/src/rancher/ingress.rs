@@ -145,7 +145,8 @@ mod tests {
             ("# ingress-controller: ingress-nginx", "", None),
         ] {
             let text = refusal("v1.36.3", "v1.37.1", &[], &[(CONFIG, main), (later, drop_in)]).await;
-            let cause = last_file.map(|file| format!("{file} on n1 sets `ingress-controller: ingress-nginx`"));
+            let cause =
+                last_file.map(|file| format!("{file} on n1 sets `ingress-controller: ingress-nginx`"));
             assert_eq!(text.split_once("Traefik: ").map(|(_, cause)| cause), cause.as_deref(), "{main}");
         }
     }

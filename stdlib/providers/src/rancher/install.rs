@@ -113,7 +113,10 @@ mod tests {
         assert!(INSTALL.check(&cx).await.is_ok(), "an agent can go back");
         Arc::make_mut(cx.node.as_mut().unwrap()).control_plane = true;
         let refused = INSTALL.check(&cx).await.unwrap_err();
-        assert!(refused.certain && refused.message.contains("cannot be downgraded to v1.32.4+k3s1"), "{refused:?}");
+        assert!(
+            refused.certain && refused.message.contains("cannot be downgraded to v1.32.4+k3s1"),
+            "{refused:?}"
+        );
     }
 
     fn agent(listed: &str) -> Fixture {

@@ -110,7 +110,7 @@ mod tests {
         InstallKubeadm.undo(&cx, &Value::Version("v1.33.4".parse().unwrap())).await.unwrap();
         let failure =
             InstallKubeadm.undo(&cx, &Value::Version("v1.31.0".parse().unwrap())).await.unwrap_err();
-        assert!(failure.message.contains("kubeadm.previous.exe is not v1.31.0"), "{failure:?}");
+        assert!(failure.message.contains("kubeadm.previous.exe is not version v1.31.0"), "{failure:?}");
         assert!(!fixture.sent().contains("Replace"));
     }
 

@@ -296,7 +296,8 @@ mod tests {
     async fn skips_a_file_without_this_kind_and_rejects_one_without_any() {
         let fixture = cluster("kind: KubeletConfiguration\nmaxPods: 150\n");
         assert!(matches!(UPLOAD.check(&fixture.step(&[from()])).await, Ok(Check::Done(_))));
-        for (file, why) in [("a: [", "/playbooks/c.yaml: invalid YAML at line "), ("a: 1\n", "contains neither")]
+        for (file, why) in
+            [("a: [", "/playbooks/c.yaml: invalid YAML at line "), ("a: 1\n", "contains neither")]
         {
             let failure = UPLOAD.check(&cluster(file).step(&[from()])).await.unwrap_err();
             assert!(failure.message.contains(why), "{failure:?}");

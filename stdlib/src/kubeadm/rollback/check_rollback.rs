@@ -147,7 +147,9 @@ mod tests {
     #[test]
     fn a_control_plane_goes_back_by_one_minor() {
         assert!(control_plane(&cluster(&["v1.34.2", "v1.33.4"]), &version("v1.33.4")).is_ok());
-        for (to, why) in [("v1.32.9", "more than one minor version ahead of"), ("v1.34.1", "older than v1.34.1")] {
+        for (to, why) in
+            [("v1.32.9", "more than one minor version ahead of"), ("v1.34.1", "older than v1.34.1")]
+        {
             let failure = control_plane(&cluster(&["v1.34.2", "v1.33.4"]), &version(to)).unwrap_err();
             assert!(failure.message.contains(why), "{failure:?}");
         }

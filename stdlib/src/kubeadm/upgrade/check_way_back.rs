@@ -241,7 +241,13 @@ mod tests {
     #[test]
     fn refuses_what_would_not_be_a_way_back() {
         for (to, servers, configured, etcd, text) in [
-            ("v1.34.4", ["v1.34.2", "v1.34.2"], "", "3.6.5-0", "is a patch upgrade, so there is no older minor version to emulate"),
+            (
+                "v1.34.4",
+                ["v1.34.2", "v1.34.2"],
+                "",
+                "3.6.5-0",
+                "is a patch upgrade, so there is no older minor version to emulate",
+            ),
             (
                 "v1.34.4",
                 ["v1.34.4", "v1.33.4"],
