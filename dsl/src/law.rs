@@ -72,7 +72,7 @@ impl Law {
 
     /// Returns the law as the `by` of the event `stopping`.
     pub fn as_stopper(self) -> String {
-        format!("the law {}", self.name())
+        format!("the safety rule {}", self.name())
     }
 
     /// Returns the law in one sentence.
