@@ -1,5 +1,10 @@
 //! All problems that the language reports, and lists of names for their texts. `texts.rs` has the code and the
 //! words of each problem. The engine reports the problems that need a plan.
+//!
+//! To add a diagnostic, write its page in `dsl/pages/`, with a `kup wrong` and a `kup right` block. Then add
+//! a `Problem` variant and its texts, report it in `check/`, and add a case to `dsl/cases/`. An error that
+//! only a plan reveals has a K06 code and a page, but no `Problem`: report it with `plan_error` in
+//! `engine/src/plan/build/`.
 
 mod texts;
 

@@ -1,5 +1,18 @@
 //! All words of the language with their types and descriptions. The checker, the hints of diagnostics, the editor
 //! features and the reference read them here.
+//!
+//! To add a word (playbooks that already use it as a name must keep working: no verb can start with a keyword
+//! in `RESERVED`, and no parameter or result can have the name of a set):
+//!
+//! 1. A keyword goes in `kup.pest` and `KEYWORDS`. If it starts a line, also add it to a list such as
+//!    `CLAUSES`, and to the hints of `UnknownItem` or `UnknownClause`. Implement it in `parse/ast_builder.rs`
+//!    and `check/`.
+//! 2. A function or set needs a variant in `program/expr.rs` and an entry in its `ALL`. Add a function to
+//!    `call` in `check/expr.rs` unless it takes exactly one argument, and to `depends` in
+//!    `lint/conditions.rs` if it reads the cluster.
+//! 3. A node fact goes in `FACTS`, `LATER_FACTS`, and `fact` in `engine/src/inventory.rs`.
+//! 4. Update the grammars in `editors/` and `dsl/reference.md`. Add one case with the new meaning, and one
+//!    that uses the word as a name.
 
 mod facts;
 mod functions;

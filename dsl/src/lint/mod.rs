@@ -1,5 +1,8 @@
 //! Lints: warnings about valid code that is probably a mistake. Each lint is a function with its test, in the file
 //! for its subject. Its texts are in `messages/texts.rs`. A lint must not have false positives.
+//!
+//! To add a lint, add a K10 diagnostic with `warning` severity (see `messages.rs`), and list its function in
+//! `LINTS`. Test one playbook that triggers it, and a similar one that does not.
 
 mod conditions;
 mod dead_drain;
