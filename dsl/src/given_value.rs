@@ -360,7 +360,7 @@ mod tests {
             (Data::Number(3), Type::Text, "expected a string, found the number `3`"),
             (Data::Bool(true), Type::Version, "expected a version, found `true`"),
             (text("1"), list, "expected a list of `duration`, found the string \"1\""),
-            (text("soon"), Type::Duration, "expected a duration, found `soon`; write for example `10m`"),
+            (text("soon"), Type::Duration, "expected a duration, found `soon`; try a value such as `10m`"),
         ] {
             assert_eq!(read_data(&data, &ty), Err(message.to_string()));
         }
@@ -404,16 +404,18 @@ mod tests {
         assert!(list.holds(&two));
         let error = |text: &str| parse_value(text, &ty).unwrap_err();
         let wrong_type = "expected a record `{ host: string, port: number, pause: duration? }`, found `a.example`; \
-                    write for example `{ host: \"text\", port: 3 }`";
+                    try a value such as `{ host: \"text\", port: 3 }`";
         assert_eq!(error("a.example"), wrong_type);
         assert_eq!(error("{ host: a }"), "the field `port` is missing, a number; for example `port: 3`");
-        assert_eq!(error("{ hots: a }"), "there is no field `hots`; did you mean `host`?");
+        assert_eq!(error("{ hots: a }"), "unknown field `hots`; did you mean `host`?");
         assert_eq!(error("{ host: a, host: b }"), "duplicate field `host`");
         assert!(error("{ host: a, port: many }").starts_with("`port`: expected a number, found `many`"));
         let one = parse_value("[{ host: a, port: 5 }]", &list).unwrap();
         assert!(list.holds(&one), "{one}");
         assert!(
-            parse_value("{ host: a, port: 5 }, x", &list).unwrap_err().contains("write for example `[{ host")
+            parse_value("{ host: a, port: 5 }, x", &list)
+                .unwrap_err()
+                .contains("try a value such as `[{ host")
         );
         let wrong = table(&[("host", text("a")), ("port", text("5"))]);
         assert_eq!(read_data(&wrong, &ty).unwrap_err(), "`port`: expected a number, found the string \"5\"");
@@ -447,9 +449,9 @@ mod tests {
             );
         }
         for (written, why) in [
-            (r#"["a, b]"#, "a quote that is not closed"),
+            (r#"["a, b]"#, "an unclosed quote"),
             (r#"["a" "b"]"#, "text after a closing quote"),
-            ("[a, b", "a `[` without its `]`"),
+            ("[a, b", "an unclosed `[`"),
         ] {
             assert!(texts(written).unwrap_err().contains(why), "{written}");
         }
@@ -481,6 +483,6 @@ mod tests {
         let words = Type::Word(vec!["refuse".to_string(), "delete".to_string()]);
         assert!(parse_value("delet", &words).unwrap_err().contains("did you mean `delete`?"));
         let error = parse_value("soon", &Type::Duration).unwrap_err();
-        assert_eq!(error, "expected a duration, found `soon`; write for example `10m`");
+        assert_eq!(error, "expected a duration, found `soon`; try a value such as `10m`");
     }
 }

@@ -376,7 +376,7 @@ mod tests {
     fn no_zone_with_other_hours_is_proposed() {
         let error = |zone: &str| Window::parse(&format!("Sat 02:00-05:00 {zone}")).unwrap_err();
         for zone in ["PST", "IST", "BST", "CEST", "UTC+2", "GMT+2", "Etc/GMT+15", "+02:00"] {
-            assert!(error(zone).hint.starts_with("name a place"), "{zone}");
+            assert!(error(zone).hint.starts_with("use an IANA name"), "{zone}");
             assert_eq!(error(zone).replacement, None);
         }
         assert_eq!(error("berlin").hint, "did you mean `Europe/Berlin`?");

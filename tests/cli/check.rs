@@ -30,7 +30,7 @@ fn a_module_can_be_checked_but_not_run() {
         .with("bad.kup", "task look (node: node = here) {\n  drian node\n}\n");
     kup.run("check mine.kup").exits(0).prints("mine.kup: ok");
     kup.run("check bad.kup").exits(2).says("did you mean `drain`?");
-    kup.run("plan mine.kup --sim").exits(2).says("it is a module");
+    kup.run("plan mine.kup --sim").exits(2).says("is a module, not a playbook");
 }
 
 #[test]

@@ -40,11 +40,7 @@ fn fmt_check_prints_the_differences_and_changes_nothing() {
     assert_eq!(kup.run("fmt --check b.kup").exits(0).stdout, "");
     let kup = kup.with("c.kup", "playbook \"p\"\r\n\r\nstage s { check nodes ready }\r\n");
     let ran = kup.run("fmt --check c.kup").exits(2);
-    assert!(
-        ran.stdout.ends_with("only its line ends differ: `kup fmt` ends each line with LF\n"),
-        "{}",
-        ran.stdout
-    );
+    assert!(ran.stdout.ends_with("only the line endings differ: `kup fmt` uses LF\n"), "{}", ran.stdout);
     let json = kup.run("fmt --check --json a.kup b.kup").exits(2).json();
     let changes: Vec<_> = json.iter().map(|l| l["changes"].as_bool().unwrap()).collect();
     assert_eq!(changes, [true, false]);
@@ -56,7 +52,7 @@ fn a_file_with_syntax_errors_is_not_changed() {
     let kup = Kup::new().with("a.kup", broken).with("b.kup", SLOPPY);
     let ran = kup.run("fmt a.kup missing.kup b.kup").exits(2);
     let ran = ran.says("a.kup:3:8").says("K0101").says("a.kup: not formatted: 1 error");
-    let ran = ran.says("there is no file `missing.kup`");
+    let ran = ran.says("file not found: `missing.kup`");
     assert_eq!(ran.stdout, "b.kup: formatted\n", "the other files are formatted");
     assert_eq!(fs::read_to_string(kup.path("a.kup")).unwrap(), broken);
 }

@@ -43,14 +43,14 @@ fn hints_are_related_information_or_part_of_the_message() {
     let mut editor = Editor::new(&kup);
     let beside = published(&mut editor);
     assert_eq!(beside["message"], "unknown verb `drian`");
-    assert_eq!(beside["relatedInformation"][0]["message"], "no verb begins with this");
+    assert_eq!(beside["relatedInformation"][0]["message"], "no such verb");
     assert_eq!(beside["relatedInformation"][1]["message"], "hint: did you mean `drain`?");
     assert_eq!(beside["relatedInformation"][0]["location"]["uri"], uri);
     editor.close();
     let mut editor = Editor::mute(&kup);
     editor.ask("initialize", json!({"capabilities": {}}));
     editor.tell("initialized", json!({}));
-    let told = "unknown verb `drian`\nno verb begins with this\nhint: did you mean `drain`?";
+    let told = "unknown verb `drian`\nno such verb\nhint: did you mean `drain`?";
     assert_eq!(published(&mut editor)["message"], told);
     editor.close();
 }
@@ -101,7 +101,7 @@ fn invalid_messages_are_answered_or_end_the_server() {
     let mut editor = Editor::mute(&kup);
     editor.tell("exit", Value::Null);
     let ran = kup.ended(editor.hang_up()).exits(2);
-    ran.says("cannot understand the editor");
+    ran.says("invalid message from the editor");
     let ran = kup.output(Command::new(crate::support::binary()).args(["lsp", "--stdio"]));
     ran.exits(2);
 }
@@ -208,14 +208,14 @@ fn a_rename_returns_edits_or_the_reason_why_it_is_refused() {
     assert_eq!(places, ["1:6-1:8", "2:41-2:43", "2:50-2:52"]);
     assert!(edits.iter().all(|e| e["newText"] == "target"));
     let refused = ask_at(&kup, text, "textDocument/rename", json!({"newName": "n"}));
-    assert_eq!(refused, "`n` already has another meaning here");
+    assert_eq!(refused, "`n` is already defined here");
     let word = ask_at(
         &kup,
         "playbook \"p\"\nstage s { each n in work|ers { drain } }\n",
         "textDocument/prepareRename",
         json!({}),
     );
-    assert_eq!(word, "`workers` is a word of the language");
+    assert_eq!(word, "`workers` is a reserved name");
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn fixes_are_offered_for_one_mistake_and_for_the_whole_text() {
     };
     let here = ask((2, 3), (2, 3), json!({"diagnostics": []}));
     let titles: Vec<&str> = here.as_array().unwrap().iter().map(|a| a["title"].as_str().unwrap()).collect();
-    assert_eq!(titles, ["write `drain` instead of `drian`", "apply all certain fixes"]);
+    assert_eq!(titles, ["write `drain` instead of `drian`", "apply all safe fixes"]);
     assert_eq!(here[0]["kind"], "quickfix");
     assert_eq!(here[0]["diagnostics"][0]["code"], "K0201");
     let edit = &here[0]["edit"]["changes"][&uri][0];

@@ -85,7 +85,7 @@ fn the_hosts_file_of_a_cluster_has_all_nodes() {
         "{text}"
     );
     let kup = with_cluster(&api);
-    kup.run("new up.kup --upgrade --ssh ops@bastion").exits(2).says("does not say how ssh reaches node cp1");
+    kup.run("new up.kup --upgrade --ssh ops@bastion").exits(2).says("gives no SSH address for node cp1");
     assert!(!kup.path("up.kup").exists() && !kup.path("hosts.toml").exists());
 }
 
@@ -94,7 +94,7 @@ fn a_cluster_without_kubeadm_gets_no_playbook_for_kubeadm() {
     let api = api("v1.33.4+k3s1");
     let kup = with_cluster(&api);
     let ran = kup.run("new up.kup --upgrade --ssh ops@InternalIP").exits(2);
-    ran.says("kubeadm did not set up this cluster").says("`kup doc playbooks`");
+    ran.says("this is not a kubeadm cluster").says("`kup doc playbooks`");
     assert!(!kup.path("up.kup").exists());
 }
 
@@ -107,9 +107,9 @@ fn on_a_terminal_kup_asks_what_the_options_do_not_say() {
     terminal.types("7");
     terminal.shows("a number from 1 to 5:");
     terminal.types("1");
-    terminal.shows("How does ssh reach cp1? For example ops@10.0.0.1 [cp1]:");
+    terminal.shows("SSH destination for cp1, e.g. ops@10.0.0.1 [cp1]:");
     terminal.types("ops@10.0.0.9");
-    terminal.shows("does not say how ssh reaches node cp1");
+    terminal.shows("gives no SSH address for node cp1");
     terminal.types("ops@10.0.0.1");
     let screen = terminal.shows("exit 0");
     assert!(screen.contains("next: kup plan up.kup --hosts hosts.toml --set target=v1.34."), "{screen}");

@@ -274,7 +274,7 @@ fn a_run_continues_after_a_crash_of_kup_and_a_fault_that_does_not_occur_is_repor
 fn the_option_update_writes_the_expected_plan() {
     let text = format!("{PLAYBOOK}{}", test("planned", "  expect plan \"\"\"\"\"\"\n"));
     let kup = Kup::new().with("ask.kup", text);
-    kup.run("test ask.kup").exits(2).prints("another plan");
+    kup.run("test ask.kup").exits(2).prints("the plan differs");
     kup.run("test ask.kup --update").exits(0).says("1 plan updated");
     let written = std::fs::read_to_string(kup.path("ask.kup")).unwrap();
     expect![[r#"
@@ -326,9 +326,9 @@ fn a_shape_is_found_next_to_the_test_and_a_quoted_text_selects_a_step() {
 #[test]
 fn invalid_tests_are_reported() {
     let kup = Kup::new().with("ask.kup", PLAYBOOK).with("bad.kup", "stage s { drian }\n");
-    kup.run("test ask.kup").exits(2).says("there is no test").says("expect done");
+    kup.run("test ask.kup").exits(2).says("no tests found").says("expect done");
     kup.run("test bad.kup").exits(2).says("K0").says("1 file cannot be read");
-    kup.run("test nowhere.kup").exits(2).says("there is no file `nowhere.kup`");
+    kup.run("test nowhere.kup").exits(2).says("file not found: `nowhere.kup`");
     let wrong = test("x", "  fault F26@w9\n  expect done\n");
     let kup = kup.with("ask.kup", format!("{PLAYBOOK}{wrong}"));
     kup.run("test ask.kup").exits(2).prints("line 11: a cluster to run on").prints("no node `w9`");
@@ -369,7 +369,5 @@ test "objects" {
 "#;
     let kup = Kup::new().with("c.toml", shape).with("p.kup", playbook);
     kup.run("test p.kup").exits(0);
-    kup.with("c.toml", shape.replace("name: cp1", "name: w9"))
-        .run("test p.kup")
-        .prints("there is no node `w9`");
+    kup.with("c.toml", shape.replace("name: cp1", "name: w9")).run("test p.kup").prints("unknown node `w9`");
 }

@@ -29,7 +29,7 @@ fn a_script_runs_to_its_end_with_the_answers_of_its_test() {
     for lines in [
         format!("{firing}\nexpect failure \"alerts are firing\""),
         format!("{firing}\n{quiet} after=2m\nexpect done"),
-        format!("{quiet} status=503\nexpect failure \"the status is 503\""),
+        format!("{quiet} status=503\nexpect failure \"HTTP status 503\""),
         format!(
             "{quiet}\nanswer \"GET ...\" on w2 with \"refused\" exit=1\nexpect failure \"on w2: refused\""
         ),

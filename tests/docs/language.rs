@@ -117,7 +117,7 @@ fn the_run_finds_out_which_node_comes_last() {
                 test \"the leader is last\" {\n  on hosts(\"db1\", \"db2\", \"db3\")\n  answer \"role\" with \"replica\"\n  \
                 answer \"role\" on db1 with \"leader\"\n  expect done\n  expect run command on db3 before run command on db1\n}\n\n\
                 test \"the order is unknown\" {\n  on hosts(\"db1\", \"db2\")\n  answer \"role\" with \"no route\" exit=7\n  \
-                expect paused \"the order is unknown\"\n  expect no run command ran\n}\n";
+                expect paused \"cannot determine the order\"\n  expect no run command ran\n}\n";
     let kup = Kup::new().with("book.kup", book);
     kup.run("test book.kup").exits(0).says("2 passed");
     kup.run("plan book.kup --sim hosts:db1,db2").prints("asks `leads` before each lane");
@@ -153,7 +153,7 @@ fn a_node_in_quotes_is_checked_like_a_node_without_them() {
     for name in ["w9", "\"w9\""] {
         let lines = format!("param x: node = {name}\nstage s {{ run command \"echo ${{x}}\" on=local }}");
         let ran = with_lines(&lines, "plan book.kup --sim hosts:w1");
-        ran.exits(2).says("the default of `x` has no value here: there is no node `w9`");
+        ran.exits(2).says("cannot evaluate the default for `x`: unknown node `w9`");
     }
     let local = "param x: node = \"local\"\nstage s { run command \"date\" on=x }";
     with_lines(local, "plan book.kup --sim hosts:w1").exits(0);

@@ -201,7 +201,9 @@ fn a_reviewed_plan_pauses_before_unplanned_work() {
     let paused =
         enter(kup, &format!("run p.kup --sim c.toml --yes --plan {}", plan["hash"].as_str().unwrap()), 3);
     assert!(
-        paused.reason_of_pause().starts_with("`workers/w1/run-command` has work that the plan did not show")
+        paused
+            .reason_of_pause()
+            .starts_with("`workers/w1/run-command` needs a change that was not in the plan")
     );
     assert_eq!(paused.work("workers/w1/"), ["wait-healthy"]);
     let resumed = enter(paused.kup, "resume --yes", 0);
@@ -213,7 +215,11 @@ fn unplanned_work_that_breaks_a_law_pauses_the_run() {
     let task = "task new runtime (node: node = here)\n  needs drained(node)\n{\n  \
                 run command \"install-runtime\" on=node unless=\"is-new\"\n}\n";
     let run = run(&format!("{task}{SLOW}{}", workers("", "new runtime")), &lost_on_w1("is-new"), 3);
-    assert!(run.reason_of_pause().contains("breaks the law drain-first"), "{}", run.reason_of_pause());
+    assert!(
+        run.reason_of_pause().contains("violates the safety rule drain-first"),
+        "{}",
+        run.reason_of_pause()
+    );
     assert_eq!(run.work("workers/"), [""; 0]);
 }
 
@@ -240,7 +246,7 @@ fn the_local_changes_that_remain_for_a_node_that_is_left_out_are_listed() {
     let paused = run(&workers("", steps), &answer("fail", "code = 1\nnode = \"w2\""), 3);
     let resumed = paused.kup.run("resume --without w2 --yes").exits(0);
     assert_eq!(resumed.stderr.matches(" remains").count(), 1, "{}", resumed.stderr);
-    resumed.says("w2 is left out, but the change of `run command \"detach w2\" on=local` remains");
+    resumed.says("w2 is excluded, but the change made by `run command \"detach w2\" on=local` remains");
 }
 
 #[test]

@@ -128,15 +128,17 @@ mod tests {
         for (command, expected) in [
             (
                 "ls\u{a0}-l",
-                "3:16 `\u{a0}` warning K0112 this character is not a plain space\n    write a plain space, or remove it\nok\n",
+                "3:16 `\u{a0}` warning K0112 this character is not an ASCII space\n    replace it with \
+                 an ASCII space, or remove it\nok\n",
             ),
             (
                 "ls \u{2013}l",
-                "3:17 `\u{2013}` warning K0112 this dash does not begin an option\n    write `-` or `--`\nok\n",
+                "3:17 `\u{2013}` warning K0112 this dash is not an ASCII hyphen\n    write `-` or `--`\nok\n",
             ),
             (
                 "ls \u{201c}a\u{201d}",
-                "3:17 `\u{201c}` warning K0112 these are typographic quotes\n    write plain quotes: `'`\nok\n",
+                "3:17 `\u{201c}` warning K0112 these are typographic quotes\n    use straight quotes: \
+                 `'`\nok\n",
             ),
             ("echo a\u{2013}b \u{2013} c 'd \u{2013}l \u{201c}e\u{201d}'", "ok\n"),
         ] {

@@ -69,7 +69,7 @@ mod tests {
                     task rest (node: node = here) {\n approve \"now?\"\n drain node { approve \"really?\" }\n}\n";
         let (question, message) = warning(text).unwrap();
         assert_eq!(question, "\"now?\"");
-        assert_eq!(message, "the playbook asks once during the run, and `--yes` does not answer that");
+        assert_eq!(message, "the playbook asks once during the run, and `--yes` does not cover approvals");
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl Problem<'_> {
                     problem
                 }
             }
-            Problem::UnknownNode(name) => error(code::K0603, format!("node `{name}` not found"))
+            Problem::UnknownNode(name) => error(code::K0603, format!("unknown node `{name}`"))
                 .label("not in the inventory")
                 .hint("`kup plan` lists the nodes"),
             Problem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))

@@ -482,18 +482,18 @@ fn rename_changes_all_references_and_nothing_else() {
 fn rename_refuses_a_name_with_another_meaning() {
     let at = |from: &str, to: &str| NAMES.replacen(from, to, 1);
     let refused = |from: &str, to: &str, name: &str| renamed(&at(from, to), name).unwrap_err();
-    assert_eq!(refused("param to", "param t|o", "n"), "`n` already has another meaning here");
-    assert_eq!(refused("param to", "param t|o", "workers"), "`workers` already has another meaning here");
-    assert_eq!(refused("calm n", "c|alm n", "each day"), "`each day` already has another meaning here");
+    assert_eq!(refused("param to", "param t|o", "n"), "`n` is already defined here");
+    assert_eq!(refused("param to", "param t|o", "workers"), "`workers` is already defined here");
+    assert_eq!(refused("calm n", "c|alm n", "each day"), "`each day` is already defined here");
     assert_eq!(
         refused("param to", "param t|o", "a b"),
-        "`a b` is not a name: a name has letters, digits, `_` and `-`"
+        "`a b` is not a valid name; use letters, digits, `_` and `-`"
     );
     assert_eq!(
         refused("shout", "sh|out", "cry"),
         "`shout` is declared in `lib.kup`, and other playbooks may use it"
     );
-    assert_eq!(refused("workers", "work|ers", "x"), "`workers` is a word of the language");
+    assert_eq!(refused("workers", "work|ers", "x"), "`workers` is a reserved name");
     let module = "task calm (no|de: node = here) { drain node\n }\n";
     assert_eq!(
         renamed(module, "n").unwrap_err(),

@@ -168,5 +168,5 @@ fn a_verb_that_changes_something_is_refused_in_a_hook() {
     kup.run("check p.kup")
         .exits(2)
         .says("error[K0704]")
-        .says("put the step into a stage, or into `before { }` or `after { }`");
+        .says("move the step into a stage, `before { }` or `after { }`");
 }

@@ -68,13 +68,13 @@ fn a_failed_notification_does_not_stop_the_run() {
     };
     let ran = ran.exits(3);
     for piece in [
-        "the message was not sent: the status is 302",
-        "the message was not sent: the status is 500",
+        "the message was not sent: HTTP status 302",
+        "the message was not sent: HTTP status 500",
         "the message was not sent: Connection refused",
     ] {
         assert!(ran.stdout.contains(piece), "no `{piece}`:\n{}", ran.stdout);
     }
-    assert!(ran.stdout.contains("the playbook does not list the host of this address"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("the playbook does not list this URL's host"), "{}", ran.stdout);
     assert_eq!(web.came().len(), 2);
 }
 
@@ -97,7 +97,7 @@ fn a_prometheus_gate_waits_until_its_query_finds_nothing() {
     );
     let Some(ran) = run(&text) else { return };
     let ran = ran.exits(0);
-    assert!(ran.stdout.contains("Prometheus does not answer: the status is 503"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("Prometheus is not responding: HTTP status 503"), "{}", ran.stdout);
     assert!(
         ran.stdout.contains("1 found by errors > 3, the first is {\"job\":\"shop\"} with 4.5"),
         "{}",
@@ -133,7 +133,7 @@ fn a_prometheus_gate_with_a_wrong_login_fails_immediately() {
         "use std/gate\nplaybook \"Gate\" {{ hosts \"{host}\" }}\nstage s {{ gate prometheus \"up\" url=\"http://{host}\" }}\n"
     );
     let Some(ran) = run(&text) else { return };
-    ran.exits(3).prints("Prometheus refuses this login: the status is 401");
+    ran.exits(3).prints("Prometheus rejected the credentials: HTTP status 401");
     assert_eq!(web.came().len(), 1);
 }
 

@@ -50,9 +50,9 @@ fn check_and_plan_refuse_an_undo_that_reboots_a_full_node_and_the_proposed_chang
     let kup = playbook("", &each("workers", &["drain", change, own]));
     kup.run("check my.kup")
         .exits(2)
-        .says("error[K0806]: in a rollback")
+        .says("error[K0806]: during a rollback")
         .says("`uncordon { undo { drain } }`");
-    kup.run(&format!("plan my.kup {CLUSTER}")).exits(4).says("error[K0806]: in a rollback");
+    kup.run(&format!("plan my.kup {CLUSTER}")).exits(4).says("error[K0806]: during a rollback");
     let kup = playbook("", &each("workers", &["drain", change, "uncordon { undo { drain } }"]));
     kup.run(&format!("run my.kup {CLUSTER} --yes")).exits(0);
     kup.run("rollback --yes").says("rolled back");
@@ -67,9 +67,9 @@ fn the_run_waits_before_it_drains_the_last_worker() {
     let kup = playbook("std/replace", &format!("stage grow {{ run command \"true\" on=local }}\n{leave}"));
     kup.run(&format!("plan my.kup {CLUSTER}"))
         .exits(0)
-        .prints("before the last one, kup waits for a new worker");
+        .prints("kup waits for a new worker before deleting the last one");
     let ran = kup.run(&format!("run my.kup {CLUSTER} --yes")).exits(3);
-    ran.prints("w3 is the last worker that can take pods");
+    ran.prints("w3 is the last schedulable worker");
 }
 
 #[test]
@@ -77,12 +77,12 @@ fn the_hints_for_a_missing_drain_lead_to_a_safe_playbook() {
     let kup = playbook("", &each("workers", &["reboot"]));
     kup.run("check my.kup")
         .exits(2)
-        .says("write `drain` before this step, and `uncordon` after the last step");
+        .says("add `drain` before this step, and `uncordon` after the node's last step");
     let kup = playbook("", &each("workers", &["run command \"kubectl drain ${node}\" on=local", "reboot"]));
     kup.run("check my.kup").exits(2).says("`ensures drained(node)`");
     let ran = playbook("", &each("workers", &["drain", "reboot"])).run("check my.kup").exits(2);
     assert!(!ran.stderr.contains("100%"), "{}", ran.stderr);
-    ran.says("write `uncordon` after the last step").says("`delete node`");
+    ran.says("add `uncordon` after each worker's last step").says("`delete node`");
 }
 
 #[test]
@@ -153,8 +153,8 @@ fn hosts_outside_of_kubernetes_need_no_drain() {
 #[test]
 fn a_plan_names_the_outage_of_two_etcd_members() {
     let kup = playbook("", &each("control_plane", &["reboot drained always=true"]));
-    kup.run("plan my.kup --sim 2+2@v1.33.4").exits(0).prints("etcd needs both of its two members");
-    assert!(!kup.run(&format!("plan my.kup {CLUSTER}")).stdout.contains("does not answer"));
+    kup.run("plan my.kup --sim 2+2@v1.33.4").exits(0).prints("a two-member etcd cluster loses quorum");
+    assert!(!kup.run(&format!("plan my.kup {CLUSTER}")).stdout.contains("will be down"));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_restore_needs_all_members_stopped() {
     };
     check("control_plane where name == \"cp2\"", "etcd, kube-apiserver")
         .exits(2)
-        .says("etcd still runs on cp1");
-    check("control_plane", "etcd").exits(2).says("kube-apiserver still runs on cp1");
+        .says("etcd is still running on cp1");
+    check("control_plane", "etcd").exits(2).says("kube-apiserver is still running on cp1");
     check("control_plane", "etcd, kube-apiserver").exits(0);
 }

@@ -30,7 +30,7 @@ fn modules_are_found_in_the_folder_of_the_path_option() {
 fn a_module_that_exists_in_two_folders_is_refused() {
     let kup = library().with("other/ours/greet.kup", GREET);
     let ran = kup.run("check my.kup --path shared --path other").exits(2);
-    ran.says("it is both `shared/ours/greet.kup` and `other/ours/greet.kup`");
+    ran.says("it matches both `shared/ours/greet.kup` and `other/ours/greet.kup`");
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn circular_and_unused_modules_are_reported() {
         .says("error[K0407]")
         .says("ours/greet -> ours/words -> ours/greet");
     let kup = library().with("my.kup", PLAYBOOK.replace("{ greet }", "{ run command \"date\" on=local }"));
-    kup.run("check my.kup --path shared").exits(0).says("the module `ours/greet` is never used");
+    kup.run("check my.kup --path shared").exits(0).says("unused module `ours/greet`");
 }
 
 #[test]
@@ -80,5 +80,5 @@ fn doc_prints_the_source_of_a_shipped_module() {
     assert_eq!(text.trim_end(), include_str!("../../../stdlib/src/kubeadm/upgrade/kubeadm.kup").trim_end());
     assert_eq!(kup.run("doc upgrade worker --source").exits(0).stdout, text);
     kup.run("doc std/etcd").exits(0).prints("etcd snapshot");
-    kup.run("doc std/etdc --source").exits(2).says("kup ships no playbook `std/etdc`");
+    kup.run("doc std/etdc --source").exits(2).says("unknown built-in playbook `std/etdc`");
 }

@@ -186,20 +186,20 @@ fn an_answer_matches_a_part_of_a_line() {
         require (state == "fine") "it is ${state}""#,
     );
     kup.run("run p.kup --sim c.toml --yes --answer ask...now=fine").exits(0);
-    kup.run("run p.kup --sim c.toml --yes --answer ask...later=fine").exits(3).says("fits no command");
+    kup.run("run p.kup --sim c.toml --yes --answer ask...later=fine").exits(3).says("matches no command");
 }
 
 #[test]
 fn wrong_names_are_reported_by_the_plan() {
     for (step, message) in [
-        (r#"ensure service "a*" running=true"#, "is not the name of a unit"),
-        (r#"ensure service "a""#, "says nothing about the service"),
-        (r#"ensure packages "a b""#, "is not the name of a package"),
-        (r#"ensure packages "kubelet" installed=false"#, "a part of Kubernetes"),
-        (r#"ensure field "data.a" "b" of="Secret/a""#, "the value of a Secret"),
-        (r#"ensure label "a" "b" of="web""#, "names no object"),
-        (r#"run command "true" keeps="etc/a""#, "is not the full path"),
-        (r#"run command "true" keeps="/etc/a,/etc/b""#, "one string for each path"),
+        (r#"ensure service "a*" running=true"#, "is not a valid unit name"),
+        (r#"ensure service "a""#, "specifies no state for the service"),
+        (r#"ensure packages "a b""#, "is not a valid package name"),
+        (r#"ensure packages "kubelet" installed=false"#, "a Kubernetes component"),
+        (r#"ensure field "data.a" "b" of="Secret/a""#, "the Secret's value"),
+        (r#"ensure label "a" "b" of="web""#, "does not specify an object"),
+        (r#"run command "true" keeps="etc/a""#, "is not an absolute file path"),
+        (r#"run command "true" keeps="/etc/a,/etc/b""#, "one string per path"),
     ] {
         with_lane(step).run("plan p.kup --sim c.toml").exits(4).says(message);
     }
@@ -218,7 +218,7 @@ fn a_step_that_needs_the_api_blocks_a_plan_without_a_cluster() {
 #[test]
 fn an_undo_that_uses_its_own_result_gets_a_hint() {
     let step = r#"let id = run command "snapshot" { undo { run command "revert ${id}" } }"#;
-    with_lane(step).run("plan p.kup --sim c.toml").exits(2).says("save the value in a file");
+    with_lane(step).run("plan p.kup --sim c.toml").exits(2).says("save the value to a file");
 }
 
 /// Hashing this sparse file would exceed the test's timeout.
@@ -255,7 +255,7 @@ fn kup_logs_in_only_if_a_step_or_a_law_needs_a_node() {
         lane(local).replace("in workers", "in control_plane"),
         lane(local).replace("in workers", "in workers where cgroup == v2"),
     ] {
-        plan(&needs_node).says("has no ssh");
+        plan(&needs_node).says("has no SSH");
     }
 }
 
@@ -266,7 +266,7 @@ fn a_check_that_only_reads_the_api_needs_no_ssh() {
         Kup::new().with("c.toml", TALOS).with("p.kup", playbook).run("plan p.kup --sim c.toml")
     };
     plan("check certificate requests").exits(0);
-    plan("check certificates").says("has no ssh");
+    plan("check certificates").says("has no SSH");
 }
 
 const POOLS: &str = r#"
@@ -322,7 +322,7 @@ fn the_last_extension_wins_and_the_plan_says_so() {
     let kup =
         Kup::new().with("a.kup", "at drain { timeout 20m }\n").with("b.kup", "at drain { timeout 2h }\n");
     let plan = kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --with a.kup --with b.kup --dry-run");
-    plan.exits(0).prints("timeout 20m is replaced by b.kup:1").prints("timeout 2h for");
+    plan.exits(0).prints("timeout 20m is overridden by b.kup:1").prints("timeout 2h for");
 }
 
 #[test]

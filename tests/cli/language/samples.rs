@@ -81,7 +81,7 @@ fn only_hosts_with_another_setting_are_changed_and_a_failure_is_rolled_back() {
         .prints("c done ‹now› -> 8 threads")
         .says("done: 4 changes");
     assert_eq!((text(&kup, "a/threads"), text(&kup, "c/log")), ("8\n".into(), "restarted with 8\n".into()));
-    run_sample(&kup, "hosts.kup --set threads=8").exits(0).says("nothing had to be changed");
+    run_sample(&kup, "hosts.kup --set threads=8").exits(0).says("already up to date");
     assert!(!kup.path("b/log").exists());
     // No host is well with so many, so the first one that is tried has its own number again.
     run_sample(&kup, "hosts.kup --set threads=200").exits(5).says("failed, and rolled back");
@@ -110,5 +110,5 @@ fn a_binary_that_does_not_start_is_replaced_by_the_previous_one_on_every_host() 
     rollout("3", three).exits(0).says("done: 4 changes");
     assert_eq!(apps(), (three.into(), three.into()));
     assert_eq!(text(&kup, "a/app.prev"), one);
-    rollout("3", three).exits(0).says("nothing had to be changed");
+    rollout("3", three).exits(0).says("already up to date");
 }

@@ -62,7 +62,7 @@ fn a_script_can_read_the_cluster_but_no_secrets() {
     assert!(ran.stdout.contains("ok look: w1200"), "{}", ran.stdout);
     run("look", "kube_get(\"/api/v1/nodes/w9\").error").exits(0).prints("not found");
     let secret = "kube_get(\"/api/v1/namespaces/a/secrets/b\").error";
-    run("look", secret).exits(0).prints("scripts do not read secrets");
+    run("look", secret).exits(0).prints("scripts cannot read Secrets");
 }
 
 #[test]
@@ -89,12 +89,8 @@ fn a_mistake_in_a_script_is_reported_with_its_place() {
     let text = playbook("look", "  let limit = 3;\n  if limt > 2 { wait(\"x\") }");
     let ran = Kup::new().with("p.kup", text).run("check p.kup").exits(2);
     assert!(ran.stderr.contains("p.kup:6:6"), "{}", ran.stderr);
-    assert!(
-        ran.stderr.contains("error[K0701]: the script cannot be read: undefined variable: limt"),
-        "{}",
-        ran.stderr
-    );
-    assert!(ran.stderr.contains("   ^^^^ this part of the script\n"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("error[K0701]: invalid script: undefined variable: limt"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("   ^^^^ in this script\n"), "{}", ran.stderr);
     let text = playbook("look", "eval(text)");
     Kup::new().with("p.kup", text).run("check p.kup").exits(2).says("'eval' is disabled");
 }

@@ -112,7 +112,7 @@ stage holds {
     let kup = Kup::new().with("mend.kup", text);
     kup.run("plan mend.kup --sim 1+3@v1.33.4").exits(0).prints("\n0 to 6 changes");
     let ran = kup.run("run mend.kup --sim 1+3@v1.33.4 --yes").exits(0);
-    ran.prints("w2 skipped drain: `held == \"nobody\"` is false").says("because nothing had to be changed");
+    ran.prints("w2 skipped drain: `held == \"nobody\"` is false").says("already up to date");
 }
 
 #[test]
@@ -236,5 +236,5 @@ fn nodes_can_be_named_and_a_version_can_lose_its_prefix() {
     let kup = kup.with("named.kup", playbook.replace("\"w2\"", "\"w9\""));
     let refused = kup.run("plan named.kup --sim 1+3@v1.33.4");
     assert_ne!(refused.code, 0);
-    refused.says("there is no node `w9`").says("--set some=VALUE");
+    refused.says("unknown node `w9`").says("--set some=VALUE");
 }

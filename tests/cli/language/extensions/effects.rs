@@ -91,13 +91,13 @@ fn the_summary_shows_each_value_of_an_attachment_with_its_nodes() {
 #[test]
 fn a_line_without_an_effect_is_refused_with_its_cause() {
     for (extension, cause) in [
-        ("at outage { set gpu_drain_timeout=5h }", "changes no step of cache1 .. web4 (8)"),
-        ("at outage { set soak=5m }", "has an effect `at stage workers`"),
-        ("at stage { set grace=5m }", "has an effect `at stage workers`"),
-        ("at drain { set batch=1 }", "set it `at outage`"),
+        ("at outage { set gpu_drain_timeout=5h }", "affects no step for cache1 .. web4 (8)"),
+        ("at outage { set soak=5m }", "takes effect `at stage workers`"),
+        ("at stage { set grace=5m }", "takes effect `at stage workers`"),
+        ("at drain { set batch=1 }", "set it in `at outage`"),
         ("at outage { set window=\"Sun 01:00-05:00 UTC\" }", "instead of `set`"),
         ("at wait applications { timeout 1h }", "set recovery_timeout="),
-        ("at stage validate { window \"Sun 01:00-05:00 UTC\" }", "its point changes nothing"),
+        ("at stage validate { window \"Sun 01:00-05:00 UTC\" }", "its attachment point makes no changes"),
     ] {
         let ran = kup(extension).run(&format!("plan {WORKERS}"));
         assert_ne!(ran.code, 0, "{extension}");
@@ -115,7 +115,7 @@ fn a_value_that_the_playbook_has_passed_on_already_is_refused() {
                 stage two { upgrade workers to=v1.34.2 grace=grace }\n";
     let kup = kup("at drain where name == \"web2\" { set grace=9m }\n").with("book.kup", book);
     let ran = kup.run("plan book.kup --with x.kup --sim c.toml").exits(4);
-    ran.says("`set grace=9m` changes no step of web2").says("at stage two");
+    ran.says("`set grace=9m` affects no step for web2").says("at stage two");
 }
 
 #[test]

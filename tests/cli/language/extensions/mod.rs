@@ -149,7 +149,7 @@ fn after_a_failure_the_node_stays_out_and_each_summary_says_so() {
         assert!(!done.contains("lbctl enable"), "{done}");
         for command in ["status", "status --json", "why", "abort --yes --why over", "status"] {
             let ran = kup.run(command);
-            let unfinished = "web1: load-balancer.kup:4 ran its before, but not its after";
+            let unfinished = "web1: load-balancer.kup:4 ran its `before` block but not its `after` block";
             assert_eq!(
                 (ran.stdout + &ran.stderr).contains(unfinished),
                 case.has("load-balancer"),
@@ -188,7 +188,7 @@ fn planned(kup: &Kup, options: &str) -> Value {
 
 fn step<'p>(plan: &'p Value, key: &str) -> &'p Value {
     let steps = plan["steps"].as_array().unwrap();
-    steps.iter().find(|step| step["step"] == key).unwrap_or_else(|| panic!("there is no step {key}"))
+    steps.iter().find(|step| step["step"] == key).unwrap_or_else(|| panic!("unknown step `{key}`"))
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn each_command_accepts_an_extension() {
     kup.run(&format!("rbac std/kubeadm-minor {with}")).exits(0);
     kup.run(&format!("rehearse {MINOR} {with} --seeds 2")).exits(0);
     kup.run(&format!("upgrade v1.34.2 --sim shape.toml {with} --yes")).exits(0).prints("lbctl enable web2");
-    kup.run("run load-balancer.kup --sim").exits(2).says("it is an extension");
+    kup.run("run load-balancer.kup --sim").exits(2).says("is an extension, not a playbook");
 }
 
 #[test]
