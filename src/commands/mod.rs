@@ -1,4 +1,12 @@
 //! The commands of kup, with one module for each command or group of similar commands.
+//!
+//! To add a command:
+//!
+//! 1. Add it to `Command` in `cli/args.rs`, to `GROUPS` in `cli/help.rs`, and to `cli/help.toml`.
+//!    `tests/docs/examples.rs` runs its examples.
+//! 2. Put its logic in `operations`, and add a module here that shows the result.
+//! 3. Check two lists that the compiler does not: `Command::cluster` if it has `--sim` or `--hosts`, and
+//!    `executes_a_run` in `lib.rs`.
 
 mod add;
 mod approve;

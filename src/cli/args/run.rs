@@ -1,5 +1,11 @@
 //! The arguments that `upgrade`, `plan`, `run`, `rehearse` and `rbac` share: a version or a playbook, its parameters and its
 //! cluster.
+//!
+//! After you add a field to `RunArgs`, the compiler asks for it in `RunOptions`. It does not check
+//! `with_paths` (for a path), `keyed_request` (if the option distinguishes runs with the same key), or
+//! `for_rehearsal` (if `kup rehearse` must reject it). An option that only changes how a plan is shown
+//! belongs in `PlanForm`. One that `kup plan` must not have belongs in `RunCommand`; add it to `Entered`,
+//! `print_blockers` and `run_line` too, so that suggested commands keep it.
 
 use std::path::PathBuf;
 
