@@ -444,7 +444,7 @@ pub(crate) struct UpgradeArgs {
 
 /// Adapts an option of `kup run` to `kup upgrade`, which chooses the playbook by the cluster.
 fn for_upgrade(arg: Arg) -> Arg {
-    let version = "Target version: v1.37.4, or v1.37 for its recommended patch";
+    let version = "Target version: v1.37.4, or v1.37 for its latest usable patch";
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
         "path" | "no_cluster" => arg.hide(true),

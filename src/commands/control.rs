@@ -194,7 +194,7 @@ fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
         let key = one_line(&plan.step(*first).key);
         let node = one_line(node);
         let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
-        let text = format!("`{key}`{more} cannot start before the API server of {node} is upgraded");
+        let text = format!("`{key}`{more} cannot start before the API server on {node} is upgraded");
         console.warn_always(&format!("{text}: upgrade it yourself first"));
     }
 }

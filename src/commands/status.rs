@@ -336,7 +336,7 @@ fn count_steps(run: &Snapshot<'_>) -> String {
     for id in run.saved.plan().ids() {
         let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
         let word = match run.step_state(id) {
-            StepState::Waiting => "remaining",
+            StepState::Waiting => "pending",
             StepState::Running { .. } | StepState::BackingOff { .. } if run.is_abandoned() => "not finished",
             StepState::Running { .. } | StepState::BackingOff { .. } => "in progress",
             StepState::Done => "done",

@@ -21,7 +21,7 @@ pub(crate) struct Pools(Vec<NodeProgress>);
 
 impl Pools {
     /// The headings of [`Pools::rows`].
-    pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "remaining", "kubelets", ""];
+    pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "pending", "kubelets", ""];
 
     /// The headings of [`Pools::problems`].
     pub(super) const PROBLEM_HEADS: [&str; 5] = ["node", "pool", "state", "kubelet", "problem"];
