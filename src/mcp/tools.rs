@@ -257,8 +257,8 @@ mod tests {
             wrong("plan", json!({"playbook": "a.kup", "sim": "key.TOML"}))
                 .contains("The size of a simulated")
         );
-        assert!(wrong("plan", json!({"playbook": "a.kup", "set": "a=b"})).contains("An object with"));
-        assert!(wrong("plan", json!({"playbook": "a.kup", "set": {"a": 1}})).contains("as texts"));
+        assert!(wrong("plan", json!({"playbook": "a.kup", "set": "a=b"})).contains("as an object with"));
+        assert!(wrong("plan", json!({"playbook": "a.kup", "set": {"a": 1}})).contains("with string values"));
         assert!(wrong("plan", json!({"playbook": "a.kup", "without": "w1"})).contains("A list of"));
         assert!(wrong("status", json!([1])).contains("must be an object"));
     }

@@ -54,7 +54,7 @@ fn an_ini_file_has_children_ranges_and_variables() {
     ];
     assert_eq!(hosts(&ran), expected);
     let ran = ran.prints("\"group/gpu\" = \"yes\"").says("`ansible_password` is not copied");
-    ran.says("no group of the cluster: login1").says("`--match-nodes`");
+    ran.says("not in a cluster group: login1").says("`--match-nodes`");
     assert_eq!(hosts(&kup.run("hosts hosts.ini --all --set ansible_user=ann"))[1], "login1 ann@10.0.9.1 []");
     kup.run("plan std/validate --hosts hosts.ini").exits(2).says("`kup hosts INVENTORY > hosts.toml`");
 }
@@ -84,7 +84,7 @@ fn variables_override_each_other_as_in_ansible() {
             "w2 ssh://core@w2:2 [Worker]",
         ];
         assert_eq!(hosts(&ran), expected);
-        let ran = ran.says("vault.yml` is encrypted").says("here is left out");
+        let ran = ran.says("vault.yml` is encrypted").says("here was skipped");
         ran.says("`--ask-sudo-password`").says("`remote_user` in ansible.cfg");
     }
 }
@@ -133,14 +133,14 @@ ansible_ssh_common_args='-o ProxyCommand="ssh -W %h:%p -q ops@192.0.2.4"'
     ] {
         assert!(config.contains(block) && !config.contains("hunter2"), "{block} is not in {config}");
     }
-    kup.run("hosts inventory --write-ssh-config inventory").exits(2).says("never replaces");
+    kup.run("hosts inventory --write-ssh-config inventory").exits(2).says("never overwrites");
 }
 
 #[test]
 fn hosts_get_the_names_of_the_nodes_with_their_addresses() {
     let api = api("v1.33.4");
     let kup = with_cluster(&api).with("i", "[master]\n10.0.0.1\n[node]\na ip=10.0.0.11\nb\n");
-    let ran = kup.run("hosts i --match-nodes").exits(0).says("the address of b");
+    let ran = kup.run("hosts i --match-nodes").exits(0).says("name or address of b");
     assert_eq!(hosts(&ran), ["cp1 10.0.0.1 [ControlPlane]", "w1 a [Worker]", "b b [Worker]"]);
     kup.with("i", "cp1 ansible_host=10.0.0.11\n").run("hosts i --match-nodes").exits(2).says("several nodes");
 }
@@ -164,20 +164,20 @@ fn a_bastion_with_an_ipv6_address_gets_brackets() {
 #[test]
 fn an_unclear_inventory_is_refused_without_its_values() {
     for (text, piece) in [
-        ("[kube_node]\n# w1\n", "it has no host"),
+        ("[kube_node]\n# w1\n", "it has no hosts"),
         ("[a]\nw1 ansible_password='hunter2\n", "line 2"),
         ("[a]\nansible_password=hunter2\n", "line 2"),
-        ("[a]\nw1\n[b:vars]\nansible_user=ops\n", "line 3 names a group"),
+        ("[a]\nw1\n[b:vars]\nansible_user=ops\n", "line 3 refers to an undefined group"),
         ("[a]\nw1\n[a:children]\nb\n[b:children]\na\n", "contains itself"),
-        ("w[1-3]\n", "has no range"),
+        ("w[1-3]\n", "is not a valid range"),
         ("w1 ansible_host='{{ lookup(\"env\", \"hunter2\") }}'\n", "--set ansible_host=VALUE"),
-        ("w1 ansible_user='{{ token }}' token=hunter2\n", "cannot compute `ansible_user`"),
+        ("w1 ansible_user='{{ token }}' token=hunter2\n", "cannot resolve `ansible_user`"),
         ("w1 ansible_port=hunter2\n", "its port is not a number"),
         ("w1 ansible_host=a\nw2 ansible_host=a\n", "one machine"),
-        ("a:\n  hosts: [hunter2\n", "it is not YAML at line 2"),
+        ("a:\n  hosts: [hunter2\n", "invalid YAML at line 2"),
         ("a:\n\thosts:\n\t\tw1:\n", "not with tabs"),
-        ("a:\n\u{a0}\u{a0}hosts:\n", "line 2 has a no-break space"),
-        ("[a]\nw1\u{a0}ansible_user=ops\n", "line 2 has a no-break space"),
+        ("a:\n\u{a0}\u{a0}hosts:\n", "line 2 contains a non-breaking space"),
+        ("[a]\nw1\u{a0}ansible_user=ops\n", "line 2 contains a non-breaking space"),
         ("w1 ansible_connection=local\n", "its connection is `local`"),
         ("ops:hunter2@w1\n", "without a password"),
         ("w1 ansible_host=ops:hunter2@w1\n", "without a password"),
@@ -227,14 +227,14 @@ fn variables_of_sops_are_not_used() {
     let kup = Kup::new().with("i", "w1\n").with("host_vars/w1.sops.yml", encrypted);
     assert_eq!(hosts(&kup.run("hosts i").says("w1.sops.yml` is encrypted")), ["w1 w1 []"]);
     let kup = kup.with("group_vars/all/login.sops.yml", encrypted);
-    kup.run("hosts i").exits(2).says("cannot compute `ansible_user`: it is encrypted");
+    kup.run("hosts i").exits(2).says("cannot resolve `ansible_user`: it is encrypted");
     assert_eq!(hosts(&kup.run("hosts i --set ansible_user=ops")), ["w1 ops@w1 []"]);
 }
 
 #[test]
 fn a_group_of_all_nodes_makes_no_workers() {
     let run = |text: &str| Kup::new().with("i", text).run("hosts i");
-    let ran = run("[control]\ncp1\n[compute]\nw1\n[nodes:children]\ncontrol\ncompute\n").says("get no role");
+    let ran = run("[control]\ncp1\n[compute]\nw1\n[nodes:children]\ncontrol\ncompute\n").says("have no role");
     assert_eq!(hosts(&ran), ["cp1 cp1 []", "w1 w1 []"]);
     let ran = run("[masters]\ncp1\n[etcd]\ne1\n[workers]\nw1\n[k8s_nodes]\ncp1\ne1\nw1\n");
     assert_eq!(hosts(&ran), ["cp1 cp1 [ControlPlane]", "e1 e1 [Etcd]", "w1 w1 [Worker]"]);

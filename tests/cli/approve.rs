@@ -42,27 +42,30 @@ fn on_a_terminal(kup: &Kup, line: &str, typed: &str) -> Ran {
 fn a_run_without_a_terminal_pauses_at_each_approval_and_kup_approve_continues_it() {
     let kup = kup();
     let plan = kup.run("plan --steps app.kup --sim 1+3@v1.33.4").exits(0);
-    plan.prints("asks after the canaries: has the canary been well? then w2 is next")
-        .prints("asks first: tell everybody?")
+    plan.prints("needs approval after the canaries: has the canary been well? then w2 is next")
+        .prints("needs approval before the first change: tell everybody?")
         .prints("waits for approvals: it asks 2 times");
     let ran = kup.run(&format!("{RUN} --yes")).exits(3);
-    let ran = ran.says("the playbook asks 2 times during the run, and `--yes` does not answer that");
+    let ran = ran.says("the playbook asks 2 times during the run, and `--yes` does not cover approvals");
     let ran = ran.prints("asks restart/each: has the canary been well?").says("next: kup approve 2");
     assert_eq!(ran.stdout.matches(" done ").count(), 1, "only the canary must change:\n{}", ran.stdout);
-    kup.run("status").exits(0).prints("restart/each asks: has the canary").prints("next: kup approve 2");
+    kup.run("status")
+        .exits(0)
+        .prints("restart/each needs approval: has the canary")
+        .prints("next: kup approve 2");
     // `resume` does not count as an approval.
     kup.run("resume --yes").exits(3).says("asked: has the canary");
-    kup.run("approve").exits(2).says("no run was named");
+    kup.run("approve").exits(2).says("no run ID was given");
     let name = run_id(&kup);
-    let refused = kup.run("approve --yes").exits(2).says("`--yes` approves only a run that is named");
+    let refused = kup.run("approve --yes").exits(2).says("`--yes` requires a run ID");
     refused.says(&format!("hint: kup approve {name}"));
     let ran = kup.run(&format!("approve {name}")).exits(3);
     ran.prints("approved restart/each: by tester@").prints("asks note: tell everybody?");
     let ran = kup.run(&format!("approve {name} --json")).exits(0);
     assert!(ran.json().iter().any(|e| e["type"] == "approval_given" && e["gate"] == "note"));
-    kup.run(&format!("approve {name}")).exits(2).says("waits for no approval");
+    kup.run(&format!("approve {name}")).exits(2).says("is not waiting for approval");
     kup.run(&format!("show {name}")).exits(0).prints("approved note: by tester@");
-    kup.run("approve").exits(2).says("no run can be continued");
+    kup.run("approve").exits(2).says("there is no run to continue");
 }
 
 #[test]
@@ -73,20 +76,22 @@ fn an_aborted_run_needs_no_approval_and_does_not_hide_an_earlier_run() {
     let ran = kup.run(&format!("{RUN} --yes")).exits(3);
     let next = ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup approve "));
     let aborted = next.expect("the run waits for an approval");
-    kup.run("abort --yes --why enough").exits(0).says(&format!("run {aborted} is over for good"));
+    kup.run("abort --yes --why enough")
+        .exits(0)
+        .says(&format!("run {aborted} was aborted and cannot be resumed"));
     let status = kup.run("status").exits(0).prints(&format!("run {aborted}\n")).prints("state: failed");
-    assert!(!status.stdout.contains("asks: "), "{}", status.stdout);
+    assert!(!status.stdout.contains("needs approval: "), "{}", status.stdout);
     let refused = kup.run(&format!("approve {aborted}")).exits(2);
-    refused.says(&format!("run {aborted} was ended for good")).says(&format!("`kup rollback {aborted}`"));
+    refused.says(&format!("run {aborted} was aborted")).says(&format!("`kup rollback {aborted}`"));
     // Without an ID, kup names the command for the earlier run, but does not change this run.
-    kup.run("approve").exits(2).says(&format!("give its ID: `kup approve {earlier}`"));
-    kup.run("resume --yes").exits(2).says(&format!("give its ID: `kup resume {earlier}`"));
+    kup.run("approve").exits(2).says(&format!("pass its ID: `kup approve {earlier}`"));
+    kup.run("resume --yes").exits(2).says(&format!("pass its ID: `kup resume {earlier}`"));
     kup.run(&format!("status {earlier}")).exits(0).prints("state: paused");
     kup.run("rollback --yes").exits(0).says(&format!("rolling back run {aborted}: "));
     kup.run(&format!("approve {earlier}")).exits(3).prints("approved restart/each: by tester@");
     kup.run(&format!("abort {earlier} --yes --why enough")).exits(0);
     // No other run can continue, and the last one was rolled back.
-    kup.run("approve").exits(2).says("no run can be continued");
+    kup.run("approve").exits(2).says("there is no run to continue");
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn removed_apis_are_named_with_their_file_and_line() {
         .with("deploy/.git/old.yaml", FLOWS)
         .with("deploy/README.md", FLOWS);
     std::os::unix::fs::symlink("..", kup.path("deploy/b/loop")).unwrap();
-    let ran = kup.run("check-apis deploy").exits(4).says("the API of 4 of 7 objects");
+    let ran = kup.run("check-apis deploy").exits(4).says("no longer serves in 4 of 7 objects");
     expect![[r#"
         deploy/a.yaml:8: Deployment of extensions/v1beta1 is gone since v1.16, use apps/v1
         deploy/b/list.YML:6: CronJob of batch/v1beta1 is gone since v1.25, use batch/v1
@@ -66,7 +66,7 @@ fn only_the_removals_up_to_the_target_count() {
 #[test]
 fn what_cannot_be_checked_never_passes() {
     let kup = Kup::new().with("empty/values.yaml", "a: 1\n");
-    kup.run("check-apis empty").exits(2).says("`empty` has no object of Kubernetes");
+    kup.run("check-apis empty").exits(2).says("`empty` contains no Kubernetes objects");
     kup.run("check-apis missing").exits(2).says("missing");
     for (text, finding) in [
         (&b"# web\n{{- include \"web\" . }}\n"[..], "2: not checked: this is a template"),
@@ -76,7 +76,7 @@ fn what_cannot_be_checked_never_passes() {
             b"kind: Ingress\napiVersion: ${API}\n",
             "2: not checked: `apiVersion` or `kind` is not a plain name",
         ),
-        (b"apiVersion: v1\nkind: Secret\ndata: [hunter2\n", "1: not checked: it is not YAML at line "),
+        (b"apiVersion: v1\nkind: Secret\ndata: [hunter2\n", "1: not checked: invalid YAML at line "),
         (b"apiVersion: \xff\n", "1: not checked: it is not text"),
     ] {
         let kup = Kup::new().with("d/good.yaml", GOOD).with("d/x.yaml", text);

@@ -116,7 +116,7 @@ fn a_person_answers_while_the_fleet_runs() {
     kup.run("approve fleet-canary-2").exits(0);
     kup.ended(second).exits(0);
     assert!(lines.any(|line| line.unwrap() == "canary  done   2 done"));
-    kup.ended(run).exits(0).says("canary-2 waits: another kup works on it");
+    kup.ended(run).exits(0).says("canary-2 is waiting: another kup process is working on it");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_fleet_that_waits_for_another_kup_ends_after_ctrl_c() {
     let other = begin_by_hand(&kup, "canary-1");
     let mut run = kup.begin("fleet run --yes");
     let mut lines = BufReader::new(run.stderr.take().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap() == "canary-1 waits: another kup works on it"));
+    assert!(lines.any(|line| line.unwrap() == "canary-1 is waiting: another kup process is working on it"));
     for (child, signal) in [(&run, "-INT"), (&other, "-TERM")] {
         assert!(tool::kill().args([signal, &child.id().to_string()]).status().unwrap().success());
     }
@@ -184,7 +184,9 @@ fn a_cluster_that_was_rolled_back_begins_again_only_if_a_person_says_so() {
     let ran = kup.run("fleet run --yes --again canary-1").exits(3).prints("canary  done    1 done");
     ran.prints("next: kup fleet open prod");
     assert_eq!(runs(&kup).len(), 2);
-    kup.run("fleet run --yes --again canary-1").exits(2).says("needs no other run: canary/canary-1 done");
+    kup.run("fleet run --yes --again canary-1")
+        .exits(2)
+        .says("does not need a new run: canary/canary-1 done");
 }
 
 #[test]
@@ -219,7 +221,7 @@ fn a_wave_stops_after_more_failures_than_it_may_have() {
     let text = text.replace("canary-1.sim = \"1+1@v1.33.4\"", "canary-1.sim = \"missing.toml\"");
     let kup = kup(&text);
     let ran = kup.run("fleet run --yes").exits(6).prints("canary  failed   1 failed, 1 waiting");
-    ran.prints("canary/canary-1 failed: there is no file `missing.toml`")
+    ran.prints("canary/canary-1 failed: file not found: `missing.toml`")
         .prints("next: kup plan app.kup --sim missing.toml");
     fs::write(kup.path("fleet.toml"), text.replace("may_fail = 0", "may_fail = 1")).unwrap();
     // The fleet is not done, even if the next wave can start.
@@ -249,13 +251,13 @@ fn a_fleet_that_has_begun_cannot_become_another_one() {
     kup.run("fleet run --yes").exits(0);
     let other =
         kup.run("fleet status eu/fleet.toml").exits(2).says("the name `fleet` belongs to the fleet in `");
-    other.says("write another name as the first line of `eu/fleet.toml`: `name = ");
+    other.says("set a new name in the first line of `eu/fleet.toml`: `name = ");
     // For example, the user has tried the fleet with simulated clusters, and has now added the real ones.
     let text = text.replace("1+1", "1+2");
     fs::write(kup.path("fleet.toml"), &text).unwrap();
     for command in ["fleet plan", "fleet status", "fleet run --yes"] {
-        let ran = kup.run(command).exits(2).says("write another name as the first line of `fleet.toml`");
-        ran.says("the command for `canary-1` was `kup run app.kup --sim 1+1@v1.33.4` when it began");
+        let ran = kup.run(command).exits(2).says("set a new name in the first line of `fleet.toml`");
+        ran.says("the command for `canary-1` has changed from `kup run app.kup --sim 1+1@v1.33.4` to `");
     }
     fs::write(kup.path("fleet.toml"), format!("name = \"second\"\n{text}")).unwrap();
     kup.run("fleet run --yes").exits(0);
@@ -281,7 +283,7 @@ fn the_next_wave_waits_for_the_soak_and_for_a_person() {
     let ran = kup.run("fleet run --yes").exits(3).prints("prod    closed   1 waiting");
     ran.prints("next: kup fleet open prod");
     kup.run("fleet open prod").exits(0).says("next: kup fleet run");
-    kup.run("fleet open prod").exits(0).says("is open already");
+    kup.run("fleet open prod").exits(0).says("is already open");
     kup.run("fleet run --yes").exits(3).prints("prod    done    1 done");
     kup.run("fleet open pord").exits(2).says("has no wave `pord`").says("did you mean `prod`?");
 }
@@ -348,7 +350,7 @@ clusters = ["stage-1"]
     let ran = kup
         .run("fleet plan --json")
         .exits(4)
-        .says("note: `disruption-budget@shop/db` was accepted until 2020-12-31");
+        .says("note: the acceptance of `disruption-budget@shop/db` expired on 2020-12-31");
     let ran = ran.says("not ready: stage-1, stage-2: check disruption budgets");
     let rows = ran.json();
     assert_eq!(rows[0]["cluster"], "dev-1");
@@ -358,7 +360,7 @@ clusters = ["stage-1"]
     Kup::new()
         .run("fleet plan")
         .exits(2)
-        .says("there is no file `fleet.toml`")
+        .says("file not found: `fleet.toml`")
         .says("`kup doc fleets` has an example");
 }
 
@@ -368,8 +370,8 @@ fn a_cluster_that_is_no_context_gets_the_line_for_the_file() {
     let text = "playbook = \"app.kup\"\n[[wave]]\nname = \"stage\"\nclusters = [\"staging-9\"]\n";
     let kup = kup(text).with("kc", kubeconfig).with("my-fleet.toml", text).env("KUBECONFIG", "kc");
     let ran = kup.run("fleet plan").exits(4).says("no context `staging-9` in the kubeconfig");
-    ran.says("write under `[cluster.staging-9]`: `context = \"staging-1\"`");
-    let ran = kup.run("fleet plan my-fleet.toml").exits(2).says("the name of its file, `my-fleet`");
+    ran.says("add `context = \"staging-1\"` under `[cluster.staging-9]`");
+    let ran = kup.run("fleet plan my-fleet.toml").exits(2).says("its file name, `my-fleet`");
     ran.says("`name = \"myfleet\"`");
 }
 
@@ -414,7 +416,7 @@ why = "the disk is replaced on Friday"
 until = 2027-12-31
 clusters = ["stage-2"]
 "#;
-    let ran = kup(text).run("fleet manifests").exits(0).says("note: there is no kubeconfig");
+    let ran = kup(text).run("fleet manifests").exits(0).says("note: no kubeconfig found");
     expect![[r##"
         apiVersion: v1
         kind: Namespace
@@ -595,10 +597,13 @@ clusters = ["stage-2"]
         "snapshots = { persistentVolumeClaim = { claimName = \"kup\" } }",
         "env.A = \"b\"\nenv.B.fieldRef.fieldPath = \"c\"",
     );
-    let ran = kup(&bare).run("fleet manifests").exits(0).says("`jobs.snapshots` names no volume");
+    let ran = kup(&bare).run("fleet manifests").exits(0).says("`jobs.snapshots` sets no volume");
     ran.prints("- { name: \"A\", value: \"b\" }\n")
         .prints("- { name: \"B\", valueFrom: {\"fieldRef\":{\"fieldPath\":\"c\"}} }\n");
-    kup(text).run("fleet manifests --notify n.toml").exits(2).says("`--notify` has no effect on the pods");
+    kup(text)
+        .run("fleet manifests --notify n.toml")
+        .exits(2)
+        .says("`--notify` has no effect on a fleet's Jobs");
     let many = text.replace("may_fail = 1", "may_fail = 9");
     kup(&many).run("fleet manifests").exits(0).prints("completions: 2\n").prints("maxFailedIndexes: 2\n");
     kup(&text.replace("[jobs]", "[job]")).run("fleet manifests").exits(2).says("unknown field `job`");
@@ -645,9 +650,9 @@ fn a_person_opens_the_next_job() {
         kup.run("fleet status").exits(0).prints("canary  done    1 done").prints("stage   closed  2 waiting");
     ran.prints("next: kup fleet open stage");
     kup.run("fleet manifests").exits(0).prints("  suspend: true\n");
-    kup.run("fleet open stage").exits(0).says("opened the wave `stage`");
+    kup.run("fleet open stage").exits(0).says("opened wave `stage`");
     assert!(*open.lock().unwrap());
-    kup.run("fleet open stage").exits(0).says("is open already");
+    kup.run("fleet open stage").exits(0).says("is already open");
     // The manifests must not close the wave again.
     let ran = kup.run("fleet manifests").exits(0);
     assert_eq!(ran.stdout.matches("suspend: false").count(), 2, "{}", ran.stdout);
@@ -655,7 +660,7 @@ fn a_person_opens_the_next_job() {
     ran.prints(
         "stage/stage-1 paused: blocked: cp1 check disk\nnext: kubectl logs --namespace kup --selector ",
     );
-    kup.run("fleet run --yes").exits(2).says("this fleet runs on Jobs");
+    kup.run("fleet run --yes").exits(2).says("this fleet runs as Jobs");
     fs::write(
         kup.path("fleet.toml"),
         text.replace("[[wave]]\nname = \"canary\"", "[set]\nx = 1\n[[wave]]\nname = \"canary\""),
@@ -664,6 +669,6 @@ fn a_person_opens_the_next_job() {
     let ran = kup
         .run("fleet manifests")
         .exits(2)
-        .says("the Job `fleet-canary` has another playbook or other parameters");
-    ran.says("write another name as the first line of `fleet.toml`");
+        .says("the Job `fleet-canary` has a different playbook or different parameters");
+    ran.says("set a new name in the first line of `fleet.toml`");
 }

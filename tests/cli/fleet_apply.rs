@@ -135,7 +135,7 @@ fn a_commit_moves_the_fleet_and_an_equal_or_older_file_changes_nothing() {
     let old = format!("bad = [\"v1.34.13\"]\n{FLEET}");
     let kup = kup(&old);
     let reason =
-        "v1.34.12 is the newest good patch of v1.34, released on 2026-09-23; v1.34.13 is marked as bad";
+        "v1.34.12 is the latest usable v1.34 patch, released on 2026-09-23; v1.34.13 is marked as bad";
     kup.run("fleet plan").exits(0).prints("v1.34.4 -> v1.34.12").prints(reason).says("next: kup fleet apply");
     assert_eq!(kup.run("fleet plan --json").json()[2]["target_reason"], reason);
     kup.run("fleet apply").exits(0).says(reason).prints("us       v1.34.12  v1.34.12  -");
@@ -161,7 +161,7 @@ fn a_wave_keeps_its_version_until_it_is_done() {
     let us = status(&kup, "us");
     assert_eq!(json!([us["behind"], us["since"], us["reason"]]), json!([true, "2026-02-26", "window"]));
     commit(&kup, FLEET);
-    kup.run("fleet plan").exits(0).prints("target: v1.34.12 was chosen when the wave `prod` began");
+    kup.run("fleet plan").exits(0).prints("target: v1.34.12 was chosen when wave `prod` started");
     kup.run("fleet apply").exits(0).prints("us       v1.34.12  v1.34.13  2026-10-27");
     kup.run("fleet apply").exits(0).prints("us       v1.34.13  v1.34.13  -");
     assert_eq!(keys(&kup).len(), 6);
@@ -239,9 +239,9 @@ fn a_canary_that_has_the_version_must_stay_healthy_during_its_soak() {
     let record = kup.state().join("fleets/fleet/fleet.jsonl");
     fs::write(&record, fs::read_to_string(&record).unwrap().replace("\"at\":\"20", "\"at\":\"19")).unwrap();
     *api.node.lock().unwrap() = ("v1.34.13", "False");
-    kup.run("fleet apply").exits(6).prints("canary/dev failed: nodes are not ready: n1");
+    kup.run("fleet apply").exits(6).prints("canary/dev failed: NotReady nodes: n1");
     *api.node.lock().unwrap() = ("v1.34.12", "True");
-    kup.run("fleet apply").exits(6).prints("it had v1.34.13, and now a node has v1.34.12");
+    kup.run("fleet apply").exits(6).prints("it was on v1.34.13, but a node now runs v1.34.12");
     assert!(keys(&kup).is_empty());
     *api.node.lock().unwrap() = ("v1.34.13", "True");
     kup.run("fleet apply").exits(0).prints("prod    done   2 done");
@@ -260,9 +260,9 @@ fn new_patches_and_bad_releases_come_from_newer_tables() {
     assert_eq!(status(&kup, "dev")["target"], "v1.34.14");
     let bad = "[[release]]\nfrom = \"v1.34.13\"\nfixed = \"v1.35.0\"\nweight = \"refuse\"\nwhat = \"it hangs\"\nsource = \"a\"";
     let kup = kup.with("t/bad_releases.toml", table("preflight/bad_releases.toml") + bad);
-    kup.run("fleet plan").exits(0).prints("-> v1.34.12").prints("v1.34.14 is known as bad (it hangs)");
+    kup.run("fleet plan").exits(0).prints("-> v1.34.12").prints("v1.34.14 has a known issue (it hangs)");
     commit(&kup, &FLEET.replace("\"v1.34\"", "\"v1.34.13\""));
-    kup.run("fleet apply").exits(4).says("`target`: v1.34.13 is known as bad");
+    kup.run("fleet apply").exits(4).says("`target`: v1.34.13 has a known issue");
 }
 
 #[test]
@@ -271,8 +271,8 @@ fn a_patch_from_the_release_page_gets_older_from_its_first_sight() {
     let kup = kup(&format!("releases = \"http://{}/release/\"\n{}\n{FLEET}", page.host(), closed()));
     kup.run("fleet apply").exits(0).prints("v1.34.4  v1.34.13");
     assert_eq!(page.came()[0].what, "GET /release/stable-1.34.txt");
-    let ran = kup.run("fleet plan").exits(0).prints("is younger than 7d");
-    ran.says("cannot read `stable-1.34.txt` from `releases`: it names no patch of v1.34");
+    let ran = kup.run("fleet plan").exits(0).prints("is less than 7d old");
+    ran.says("cannot read `stable-1.34.txt` from `releases`: the response is not a v1.34 patch version");
     let record = kup.state().join("fleets/fleet/fleet.jsonl");
     fs::write(&record, fs::read_to_string(&record).unwrap().replace("\"on\":\"20", "\"on\":\"19")).unwrap();
     assert_eq!(status(&kup, "dev")["target"], "v1.34.14");
@@ -290,15 +290,15 @@ fn a_fleet_without_a_target_is_applied_once_and_can_get_a_target_later() {
     kup.run("fleet run --yes").exits(0);
     assert_eq!(keys(&kup), ["fleet-dev", "fleet-eu", "fleet-us"]);
     commit(&kup, FLEET);
-    kup.run("fleet status").exits(0).prints("the next `kup fleet apply` begins");
+    kup.run("fleet status").exits(0).prints("the next `kup fleet apply` starts");
 }
 
 #[test]
 fn a_mistake_in_the_target_has_its_line() {
     for (old, new, expected) in [
-        ("\"v1.34\"", "1.34", "write a version in quotes"),
+        ("\"v1.34\"", "1.34", "a version in quotes"),
         ("\"v1.34\"", "\"latest\"", "line 2"),
-        ("\"v1.34\"", "\"v1.99\"", "has no release of v1.99"),
+        ("\"v1.34\"", "\"v1.99\"", "lists no v1.99 release"),
         ("target = \"v1.34\"", "age = \"1d\"", "line 2: `age` needs a `target`"),
         ("playbook", "set.target = \"v1.34.5\"\nplaybook", "cannot have `set.target`"),
         ("playbook", "jobs.image = \"kup\"\nplaybook", "cannot have `jobs`"),

@@ -266,7 +266,7 @@ fn logs_never_fill_the_disk_of_the_journal() {
     }
 
     let ran = on_small_disk(&format!("\"$0\" run p.kup --yes {OPTIONS} && \"$0\" logs")).exits(0);
-    ran.says("the logs of this run are incomplete: less than 32 MiB")
+    ran.says("this run's logs are incomplete: less than 32 MiB")
         .prints("entries are missing: the disk was full");
 }
 

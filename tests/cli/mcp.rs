@@ -75,9 +75,9 @@ fn mistakes_and_missing_runs_are_answers() {
     for (tool, arguments, piece) in [
         ("plan", json!({"playbook": "std/kubeadm-minor", "sim": "1+2@v1.33.4"}), "`target` has no value"),
         ("plan", json!({"playbook": "wrong.kup", "sim": "1+2@v1.33.4"}), "unknown verb `drian`"),
-        ("check", json!({"playbook": "missing.kup"}), "there is no file"),
+        ("check", json!({"playbook": "missing.kup"}), "file not found"),
         ("status", json!({}), "no runs yet"),
-        ("explain", json!({"code": "K9999"}), "there is no code"),
+        ("explain", json!({"code": "K9999"}), "unknown error code"),
         ("doc", json!({"topic": "nothing like this"}), "there is no page"),
     ] {
         let (texts, is_error) = call(&kup, tool, arguments);
@@ -93,7 +93,7 @@ fn an_agent_can_run_no_command_and_write_no_file() {
     let kup = Kup::new().with("p.kup", text);
     let (texts, is_error) = call(&kup, "plan", json!({"playbook": "p.kup", "sim": "1+2@v1.33.4"}));
     assert!(
-        is_error && texts[0].contains("p.kup:2: the plan would run the command in `unless`"),
+        is_error && texts[0].contains("p.kup:2: planning would run the command in `unless`"),
         "{texts:?}"
     );
     call(&kup, "doc", json!({"topic": "--site=made"}));
@@ -108,5 +108,5 @@ fn a_person_at_a_terminal_learns_that_an_agent_starts_the_server() {
     let kup = Kup::new();
     let line = format!("{} mcp", binary());
     let ran = kup.output(Command::new("script").args(["-qefc", &line, "/dev/null"]));
-    ran.exits(2).prints("is started by an agent");
+    ran.exits(2).prints("must be started by an agent");
 }

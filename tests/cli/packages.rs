@@ -179,7 +179,7 @@ fn an_update_shows_files_and_plans_before_it_changes_them() {
 fn an_update_names_hidden_changes_and_playbooks_that_break() {
     for (from, to, message) in [
         ("timeout 5m", "timeout 9m", "timeout: 5m -> 9m"),
-        ("task flush", "task empty", "flush.kup: `kup check` will refuse it"),
+        ("task flush", "task empty", "flush.kup: `kup check` will reject it"),
         ("## Reports.", "## Tells.", "flush.kup: the plan stays the same"),
     ] {
         let kup = added().with("books/storage.kup", STORAGE.replace(from, to));
@@ -193,7 +193,7 @@ fn a_branch_is_followed_and_a_tag_that_has_moved_is_refused() {
     ops(&kup, "kup add ../books@main --name edge").exits(0);
     sh(&kup, "echo x > books/README && release v1.0").exits(0);
     let before = state(&kup);
-    ops(&kup, "kup update --yes").exits(2).says("the tag of `books` has moved");
+    ops(&kup, "kup update --yes").exits(2).says("the tag for `books` has moved");
     ops(&kup, "rm lib/books/storage.kup && kup update --restore").exits(0);
     assert_eq!(state(&kup), before);
     ops(&kup, "kup update edge --yes && kup update books@v1.0 --yes && cat lib/*/README")
@@ -211,8 +211,8 @@ fn a_failed_download_changes_nothing() {
     ops(&kup, "kup update books@v1.1 other --yes").exits(8).says("cannot fetch `../other`");
     ops(&kup, "kup update books@v9 --yes").exits(2).says("no tag, branch or commit `v9`");
     ops(&kup, "kup add ../books@v1.0 --name new").exits(2).says("both a tag and a branch");
-    ops(&kup, "kup add ../books//none@v1.1").exits(2).says("has no folder `none`");
-    ops(&kup, "kup add ../books//scripts@v1.1").exits(2).says("no `.kup` file");
+    ops(&kup, "kup add ../books//none@v1.1").exits(2).says("has no directory `none`");
+    ops(&kup, "kup add ../books//scripts@v1.1").exits(2).says("no `.kup` files");
     assert_eq!(state(&kup), before);
 }
 
@@ -220,7 +220,7 @@ fn a_failed_download_changes_nothing() {
 fn a_package_can_be_a_folder_but_cannot_reach_out_of_it() {
     let kup = published().with("books/ceph/osd.kup", STORAGE);
     sh(&kup, "ln -s storage.kup books/link.kup && release v2").exits(0);
-    ops(&kup, "kup add ../books@v2").exits(2).says("`link.kup` is not a plain file");
+    ops(&kup, "kup add ../books@v2").exits(2).says("`link.kup` is not a regular file");
     ops(&kup, "kup add ../books//tests@v2").exits(2).says("uses `../storage`, which is outside");
     assert!(!kup.path("ops/lib").exists() && !kup.path("ops/kup.lock").exists());
     ops(&kup, "kup add \"file://$PWD/../books//ceph@v2\" && ls lib/ceph").exits(0).prints("osd.kup");
@@ -230,10 +230,13 @@ fn a_package_can_be_a_folder_but_cannot_reach_out_of_it() {
 fn a_name_belongs_to_one_package_until_it_is_removed() {
     let kup = added().with("ops/lib/own/x.kup", STORAGE);
     sh(&kup, "git clone -q books team/books").exits(0);
-    ops(&kup, "kup add ../team/books@v1.0").exits(2).says("already a package `books`").says("--name NAME");
+    ops(&kup, "kup add ../team/books@v1.0")
+        .exits(2)
+        .says("package `books` already exists")
+        .says("--name NAME");
     ops(&kup, "kup add ../books@v1.0 --name own").exits(2).says("`lib/own` exists");
-    ops(&kup, "kup add ../books@v1.0 --name ../x").exits(2).says("cannot be the name");
-    ops(&kup, "kup remove books --yes").exits(0).prints("flush.kup: `kup check` will refuse it");
+    ops(&kup, "kup add ../books@v1.0 --name ../x").exits(2).says("is not a valid package name");
+    ops(&kup, "kup remove books --yes").exits(0).prints("flush.kup: `kup check` will reject it");
     assert!(!kup.path("ops/lib/books").exists() && kup.path("ops/lib/own/x.kup").exists());
     ops(&kup, "cp -r ../books lib && kup check flush.kup").exits(2).says("`kup add URL@TAG`");
     ops(&kup, "rm -rf lib/books && kup add ../team/books@v1.0 && kup check flush.kup").exits(0);
@@ -303,7 +306,7 @@ fn a_reviewed_plan_and_a_resumed_run_keep_their_tables() {
         .says("2090-01-02");
     ops(&kup, "export KUP_TABLES=../new; kup run c.kup --sim 1+1@v1.33.4 --yes").says("kup approve");
     let resumed = ops(&kup, &format!("rm -r ../new && kup approve {}", super::run_id(&kup))).exits(0);
-    resumed.prints("eats pods").says("the run keeps those with which it has started");
+    resumed.prints("eats pods").says("the run keeps the ones it started with");
 }
 
 #[test]

@@ -185,5 +185,5 @@ fn rbac_includes_the_rights_of_every_undo_block() {
 fn rbac_refuses_an_invalid_playbook_or_user() {
     let kup = Kup::new().with("wrong.kup", "playbook \"x\"\n\nstage one { drian }\n").with_main_job();
     kup.run("rbac wrong.kup").exits(2).says("drian");
-    kup.run_args(&["rbac", "up.kup", "--user", "a\"\nb"]).exits(2).says("not the name of a user");
+    kup.run_args(&["rbac", "up.kup", "--user", "a\"\nb"]).exits(2).says("not a valid user name");
 }

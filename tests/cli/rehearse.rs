@@ -61,7 +61,8 @@ fn with_sim_but_without_a_shape_the_default_cluster_is_rehearsed() {
 fn the_observer_finds_a_node_that_was_not_drained() {
     let kup = Kup::new().with("careless.kup", CARELESS);
     let ran = kup.run("rehearse careless.kup --sim 1+2@v1.33.4 --faults none --seeds 1").exits(2);
-    ran.prints("2 broke a law").prints("seed 0 (no faults): drain-first: w1 went down and was not drained");
+    ran.prints("2 violated a safety rule")
+        .prints("seed 0 (no faults): drain-first: w1 went down without being drained");
 }
 
 #[test]
@@ -76,7 +77,7 @@ fn a_rehearsal_on_a_copy_predicts_how_long_the_next_real_run_takes() {
         let report = kup.run(&format!("{command} --json")).exits(0).json().remove(0);
         report["estimate"]["ms"].as_f64().unwrap()
     };
-    kup.run(command).exits(0).prints("\nforecast of the plan, without faults: about ");
+    kup.run(command).exits(0).prints("\nplan forecast, without faults: about ");
     let first = predicted();
 
     let job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: real };
@@ -92,7 +93,7 @@ fn a_rehearsal_on_a_copy_predicts_how_long_the_next_real_run_takes() {
     assert!(first < 0.5 * took, "the table does not know these pods: {first} ms, and it took {took} ms");
     let second = predicted();
     assert!((0.8..1.2).contains(&(second / took)), "predicted {second} ms, and it took {took} ms");
-    kup.run(command).exits(0).prints(&format!("come from run {run}"));
+    kup.run(command).exits(0).prints(&format!("are based on run {run}"));
 }
 
 #[test]
@@ -140,7 +141,7 @@ fn the_cluster_of_the_kubeconfig_is_copied_and_rehearsed() {
     let ran = kup.run(&format!("{REBOOT} --seeds 0")).exits(0);
     let cluster = format!("a copy of prod (http://{}), 3 nodes, v1.34.2", api.host());
     assert_eq!(ran.stdout.lines().next().unwrap(), format!("cluster: {cluster}"));
-    let prepare = ran.stdout.split_once("\nto prepare:\n").expect(&ran.stdout).1;
+    let prepare = ran.stdout.split_once("\nbefore the real run:\n").expect(&ran.stdout).1;
     assert!(prepare.ends_with(": `kup plan std/node-reboot --set always=true`\n"), "{prepare}");
     assert!(!prepare.contains("kubectl patch"), "Longhorn removes its budget: {prepare}");
     let report = kup.run(&format!("{REBOOT} --seeds 0 --json")).exits(0).json().remove(0);
@@ -183,7 +184,11 @@ fn without_any_kubeconfig_the_example_cluster_is_named() {
 fn a_blocked_drain_is_among_the_things_to_prepare() {
     let kup = Kup::new().with("c.toml", PRODUCTION.replace("operator = \"longhorn.io\"\n", ""));
     let ran = kup.run(&format!("{REBOOT} --sim c.toml --seeds 0")).exits(4);
-    assert!(ran.stdout.starts_with("cluster: simulated, c.toml\nto prepare:\n  - "), "{}", ran.stdout);
+    assert!(
+        ran.stdout.starts_with("cluster: simulated, c.toml\nbefore the real run:\n  - "),
+        "{}",
+        ran.stdout
+    );
     ran.prints("default/storage");
 }
 
@@ -191,8 +196,10 @@ fn a_blocked_drain_is_among_the_things_to_prepare() {
 fn an_outage_without_faults_and_the_warnings_of_checks_are_among_the_things_to_prepare() {
     let job = "std/kubeadm-minor --set target=v1.34.2 --set health=warn --sim 1+2@v1.33.4";
     let ran = Kup::new().run(&format!("rehearse {job} --seeds 1"));
-    let prepare = ran.stdout.split_once("\nto prepare:\n").expect(&ran.stdout).1;
-    for text in [" has no ready replica for ", "  - check etcd ", "  - look at a pause: `kup run "] {
+    let prepare = ran.stdout.split_once("\nbefore the real run:\n").expect(&ran.stdout).1;
+    for text in
+        [" has no ready replicas for ", "  - check etcd ", "  - see what a pause looks like: `kup run "]
+    {
         assert!(prepare.contains(text), "{prepare}");
     }
 }

@@ -112,7 +112,7 @@ fn the_next_commands_are_labelled_as_alternatives() {
     let page = page(&kup);
     for option in [
         format!("<dt>continue without w1</dt><dd><code>kup resume {run} --without w1</code></dd>"),
-        format!("<dt>undo the whole run</dt><dd><code>kup rollback {run}</code></dd>"),
+        format!("<dt>roll back the whole run</dt><dd><code>kup rollback {run}</code></dd>"),
     ] {
         assert!(page.contains(&option), "`{option}` is not in the page");
     }
@@ -133,7 +133,7 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
         "<p class=\"state s-paused\">paused</p>",
         "<li>w1 failed, and was undone<ul>\n<li>drain<ul>\n<li>timed out after 15m<ul>\n<li>pod default/stubborn-w1-0<ul>\n<li>PDB",
         "</dt><dd><code>kup resume 2",
-        "<td>14m58s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 has no pod to spare",
+        "<td>14m58s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 allows no disruptions",
         "<i class=\"takes-back\"",
         "<td>to be skipped</td><td>workers/w1/drain</td><td>tester@",
         "<td>it&#39;s &lt;b&gt;stuck&lt;/b&gt;</td>",
@@ -169,7 +169,7 @@ fn every_page_about_a_paused_run_has_its_cordoned_nodes() {
 fn events_and_the_report_have_clock_times_that_include_pauses() {
     let kup = Kup::new().with("p.kup", FAILS).env("TZ", "JST-9");
     kup.run("run p.kup --yes --sim 1+2@v1.33.4").exits(3).prints("2026-01-01T00:00:0");
-    assert!(page(&kup).contains("<td>open end</td>"));
+    assert!(page(&kup).contains("<td>ongoing</td>"));
     // The pause of a simulated run begins with the last write to its journal.
     let journal = fs::File::open(run_dir(&kup).join("journal.jsonl")).unwrap();
     journal.set_modified(SystemTime::now() - Duration::from_secs(2 * 3600 + 600)).unwrap();
@@ -186,7 +186,7 @@ fn events_and_the_report_have_clock_times_that_include_pauses() {
         assert!(pauses.contains(piece), "`{piece}` is not in {pauses}");
     }
     assert_eq!(pauses.matches("<tr><td>").count(), 1, "{pauses}");
-    for piece in ["<dt>times</dt><dd>Thu 2026-01-01 09:00:0", " JST, in simulated time", "m in pauses</dd>"] {
+    for piece in ["<dt>times</dt><dd>Thu 2026-01-01 09:00:0", " JST, in simulated time", "m paused</dd>"] {
         assert!(page.contains(piece), "`{piece}` is not in the page");
     }
 }
@@ -202,7 +202,7 @@ fn the_time_after_a_crash_is_no_part_of_a_step() {
     fs::File::open(path).unwrap().set_modified(SystemTime::now() - Duration::from_secs(7500)).unwrap();
     kup.run("resume --yes").exits(0);
     let page = page(&kup);
-    assert!(page.contains("m in pauses</dd>"), "{page}");
+    assert!(page.contains("m paused</dd>"), "{page}");
     assert!(
         !page.split_once("<h2>Steps</h2>").unwrap().1.split("</section>").next().unwrap().contains("<td>2h"),
         "{page}"
@@ -217,7 +217,7 @@ fn a_run_of_an_older_version_has_no_name_and_no_clock_times() {
     kup.run("status").exits(0).prints("cluster: an unnamed cluster (simulated), ");
     kup.run("resume --yes").exits(3).prints("00:00:12 - resumed by ");
     assert!(!kup.run("show --json").stdout.contains("\"time\""));
-    assert!(page(&kup).contains("<dt>times</dt><dd>count from the start, without pauses"));
+    assert!(page(&kup).contains("<dt>times</dt><dd>relative to the start and excluding pauses"));
 }
 
 #[test]

@@ -15,7 +15,7 @@ const POOLS: &str = "version = \"v1.36.8\"\ncontrol_plane = 1\n\
 /// Returns the part of the status about nodes.
 fn nodes(kup: &Kup) -> String {
     let status = kup.run("status").exits(0).stdout;
-    status[status.find("nodes: ").unwrap()..status.find("\nharm:").unwrap()].to_string()
+    status[status.find("nodes: ").unwrap()..status.find("\navailability:").unwrap()].to_string()
 }
 
 fn status(kup: &Kup) -> Value {
@@ -43,14 +43,14 @@ fn each_pool_has_its_progress_and_a_broken_node_has_its_versions() {
 
         nodes that need attention:
           node  pool  state   kubelet                         problem
-          app2  app   failed  v1.36.8 (v1.37.3 is installed)  `restart kubelet` failed
+          app2  app   failed  v1.36.8 (v1.37.3 installed)  `restart kubelet` failed
     "#]]
     .assert_eq(&nodes(&kup));
     let broken = json!({"node": "app2", "pool": "app", "state": "failed", "version": "v1.36.8", "installed": "v1.37.3",
         "problem": "`restart kubelet` failed"});
     assert_eq!(status(&kup)["nodes"][2], broken);
-    kup.run("status").prints(", first because of the drain of app1\n");
-    kup.run("report").prints("<tr><td>app</td><td>1 of 3</td>").prints("v1.36.8 (v1.37.3 is installed)");
+    kup.run("status").prints(", first caused by draining app1\n");
+    kup.run("report").prints("<tr><td>app</td><td>1 of 3</td>").prints("v1.36.8 (v1.37.3 installed)");
 
     cut_journal(&kup, "workers/app1/restart-kubelet");
     expect![[r#"
@@ -63,7 +63,7 @@ fn each_pool_has_its_progress_and_a_broken_node_has_its_versions() {
     .assert_eq(&nodes(&kup));
     // All nodes have their downloads by now.
     cut_journal(&kup, "control_plane/cp1/");
-    kup.run("status").prints("nodes: 0 of 6 done, 6 to do\n");
+    kup.run("status").prints("nodes: 0 of 6 done, 6 pending\n");
 }
 
 #[test]

@@ -46,7 +46,7 @@ fn the_playbook_fits_the_cluster_and_the_distance() {
         let ran = kup
             .run(&format!("upgrade {version} --sim {sim}"))
             .exits(2)
-            .says(&format!("look at `kup plan {version} --sim {sim}` first"));
+            .says(&format!("review `kup plan {version} --sim {sim}` first"));
         assert_eq!(same_as(&ran), format!("run std/{expected} --sim {sim}"));
     }
 }
@@ -55,7 +55,7 @@ fn the_playbook_fits_the_cluster_and_the_distance() {
 fn a_dry_run_has_the_plan_of_the_equal_command_and_changes_nothing() {
     let kup = Kup::new();
     let ran = kup.run(&format!("upgrade v1.34 {SIM} --way-back 7d --set batch=2 --dry-run --json")).exits(0);
-    let ran = ran.says("v1.34.13 is the newest good patch of v1.34");
+    let ran = ran.says("v1.34.13 is the latest usable v1.34 patch");
     let plan = &ran.json()[0];
     assert_eq!((&plan["params"]["target"], &plan["params"]["way_back"]), (&"v1.34.13".into(), &"7d".into()));
     assert_eq!(kup.run(&format!("{} --json", same_as(&ran))).exits(0).json()[0]["hash"], plan["hash"]);
@@ -112,7 +112,7 @@ fn the_permissions_for_a_version_are_those_of_its_playbook() {
 
     assert_eq!(rbac(&format!("v1.34 --way-back 7d --set batch=2 {SIM}")).stdout, minor);
     assert_eq!(rbac("v1.34 --sim 1+1@v1.33.7+k3s3").stdout, rbac("std/k3s").stdout);
-    assert_eq!(rbac("v1.37").says("there is no kubeconfig, so kup assumes").stdout, minor);
+    assert_eq!(rbac("v1.37").says("no kubeconfig found, so assuming").stdout, minor);
     kup.run("rbac v1.37 --kubeconfig missing").exits(8);
 
     let api = api("v1.33.4-eks-3025e55");
@@ -126,7 +126,7 @@ fn each_command_explains_the_same_mistakes() {
         kup.run(&format!("{command} {SIM}")).exits(2).says("no version or playbook was given");
     }
     for command in ["plan", "run", "rehearse", "rbac"] {
-        kup.run(command).exits(2).says(&format!("name a version, as in `kup {command} v1."));
+        kup.run(command).exits(2).says(&format!("specify a version, as in `kup {command} v1."));
         kup.run(&format!("{command} v1.33.5 --way-back 7d {SIM}"))
             .exits(2)
             .says("`--way-back` does not work");
@@ -147,7 +147,7 @@ fn the_plan_of_a_version_can_distrust_an_extension() {
     let extension = "at canary { after { run command \"touch a\" unless=\"test -e a\" } }\n";
     let kup = Kup::new().with("own.kup", extension);
     let ran = kup.run(&format!("plan v1.34 {SIM} --with own.kup --untrusted")).exits(4);
-    ran.says("a person who trusts the playbook");
+    ran.says("a user who trusts the playbook");
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn the_same_command_with_a_key_continues_its_run() {
     let kup = Kup::new();
     let line = "upgrade v1.34 --sim 1+1@v1.33.4 --key night --yes";
     kup.run(line).exits(0).says("std/kubeadm-minor --set target=v1.34.13").says("--key night --yes");
-    let again = kup.run(line).exits(0).says("has already ended");
+    let again = kup.run(line).exits(0).says("has already finished");
     assert!(!again.stderr.contains("newest good patch"), "the key decides: {}", again.stderr);
     kup.run(&line.replace("v1.34", "v1.34.2")).exits(2).says("has the key `night`");
 }
@@ -190,7 +190,7 @@ fn the_list_has_the_newest_patch_of_each_minor_with_its_verdict() {
 fn the_list_says_that_the_calendar_has_a_release_that_the_tables_lack() {
     let ran = Kup::new().run("upgrade --sim 1+1@v1.37.3");
 
-    ran.exits(0).says("warning: v1.38 was planned for 2026-12-16, but kup's tables do not have this release");
+    ran.exits(0).says("warning: v1.38 was planned for 2026-12-16, but kup's data tables do not list it");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn the_list_names_what_is_in_the_way() {
     let budget =
         "[[workload]]\nname = \"db\"\nreplicas = 1\n[[budget]]\nname = \"db\"\nmax_unavailable = 0\n";
     let kup = Kup::new().with("s.toml", shape("components = \"systemd\"", "v1.33.4") + budget);
-    kup.run("upgrade --sim s.toml").exits(0).prints(" to do first; support ended").prints("default/db");
+    kup.run("upgrade --sim s.toml").exits(0).prints(" issue; support ended").prints("default/db");
     kup.run("upgrade --sim 0+1@v1.33.4-eks").exits(0).prints("not checked").prints("--set cluster=");
     kup.run("upgrade --sim 0+1@v1.33.4-gke").exits(0).prints("gcloud container get-server-config");
     // The versions are also listed if there is no plan.
@@ -210,7 +210,7 @@ fn the_end_of_support_is_named_for_the_cluster_and_for_each_target() {
     let kup = Kup::new();
     let list = "upgrade --sim 0+1@v1.33.4-eks";
     let ran = kup.run(list).exits(0).prints("(eks); support ended on 2026-06-28\n");
-    ran.prints("not checked; support ended on 2026-10-27\n").says("your provider can support");
+    ran.prints("not checked; support ended on 2026-10-27\n").says("your provider may support");
     assert_eq!(kup.run(&format!("{list} --json")).exits(0).json()[0]["support_ended"], "2026-10-27");
     for (version, warnings) in [("v1.34", 1), ("v1.34.2", 1), ("v1.99.0", 0)] {
         let said = kup.run(&format!("upgrade {version} {SIM}")).exits(2).stderr;
@@ -222,13 +222,13 @@ fn the_end_of_support_is_named_for_the_cluster_and_for_each_target() {
 fn mistakes_are_explained() {
     let kup = Kup::new();
     for (line, piece) in [
-        ("v1.33.5 --way-back 7d", "`--way-back` does not work with std/kubeadm-patch"),
+        ("v1.33.5 --way-back 7d", "`--way-back` is not supported by std/kubeadm-patch"),
         ("newest", "`kup upgrade --sim 1+1@v1.33.4"),
         ("std/kubeadm-minor", "`kup run std/kubeadm-minor --sim"),
         ("--set target=v1.34.2", "`kup upgrade v1.34.2 --sim"),
         ("--yes", "no version was given"),
-        ("v1.99", "has no release of v1.99"),
-        ("v1.34 --failures -1", "write a number of at least 0"),
+        ("v1.99", "lists no v1.99 release"),
+        ("v1.34 --failures -1", "expected a non-negative integer"),
     ] {
         kup.run(&format!("upgrade {line} {SIM}")).exits(2).says(piece);
     }
@@ -237,5 +237,5 @@ fn mistakes_are_explained() {
     kup.run("upgrade v1.34 --sim hosts:a,b").exits(2).says("without a cluster");
     kup.run("upgrade").exits(8).says("add `--sim`");
     let api = api("v1.33.4+k0s");
-    with_cluster(&api).run("upgrade v1.34 --yes").exits(8).says("distribution of v1.33.4+k0s");
+    with_cluster(&api).run("upgrade v1.34 --yes").exits(8).says("distribution in version v1.33.4+k0s");
 }

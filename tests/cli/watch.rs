@@ -110,8 +110,8 @@ fn the_web_page_says_what_happens_what_waits_and_what_to_do() {
             "<p class=\"state s-running\">running</p>",
             "<p class=\"cluster\">1+2@v1.33.4 (simulated), 3 nodes</p>",
             "0 of 2 steps done",
-            "next: nothing to do, because kup is working on the run",
-            "<li>w1: run command &quot;systemctl restart app&quot; <span class=\"hint\">since 0s</span></li>",
+            "next: no action needed; the run is in progress",
+            "<li>w1: run command &quot;systemctl restart app&quot; <span class=\"hint\">for 0s</span></li>",
             "<h2>Latest events</h2>",
             "script-src 'self'",
         ],
@@ -122,7 +122,7 @@ fn the_web_page_says_what_happens_what_waits_and_what_to_do() {
     has(&served.ask("GET", &newer), &["HTTP/1.1 304"]);
 
     let kup = run.pause();
-    let next = format!("<dt>say yes, and continue</dt><dd><code>kup approve {}</code>", run_id(&kup));
+    let next = format!("<dt>approve and continue</dt><dd><code>kup approve {}</code>", run_id(&kup));
     has(
         &served.ask("GET", &newer),
         &["s-paused\">paused</p>", "1 of 2 steps done", "has &lt;the canary&gt; been well?", &next],

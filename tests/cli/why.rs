@@ -53,13 +53,13 @@ fn the_cause_of_a_blocked_drain_is_its_disruption_budget() {
     run(&kup, "F26@w1").exits(3);
     let tree = "\
         w1 failed, and was undone\n    <- drain\n      <- timed out after 15m\n        <- pod default/stubborn-w1-0\n          \
-        <- PDB default/stubborn-w1 has no pod to spare: 1 healthy, and 1 must stay\n            <- it never allows its only pod to be evicted\n";
+        <- PDB default/stubborn-w1 allows no disruptions: 1 healthy, 1 required\n            <- it never allows its only pod to be evicted\n";
     let why = kup.run("why").exits(0).prints(&format!(" is paused\n  {tree}"));
     why.prints("next: kup resume 2").prints(" --without w1");
     kup.run("why w1").exits(0).prints("w1 failed, and was undone\n  <- drain\n");
     // Another node's turn has not come, and why that is so.
     let w2 = kup.run("why w2").exits(0);
-    w2.prints("w2 waits for the turn of `package repository minor=v1.34`\n  <- run 2")
+    w2.prints("w2 is waiting to start `package repository minor=v1.34`\n  <- run 2")
         .prints("<- pod default/stubborn-w1-0");
     let json = asked(&kup, "why w1");
     assert_eq!(
@@ -68,9 +68,9 @@ fn the_cause_of_a_blocked_drain_is_its_disruption_budget() {
     );
     assert_eq!(json["causes"][0]["step"], "workers/w1/drain");
     assert_eq!(chain(&json["causes"][0]).len(), 6);
-    kup.run("why w9").exits(2).says("does nothing on a node `w9`").says("hint: it has steps on cp1, cp2");
+    kup.run("why w9").exits(2).says("has no steps on node `w9`").says("hint: it has steps on cp1, cp2");
     let named = run_id(&kup);
-    kup.run(&format!("why {named} cp1")).exits(0).prints("cp1 is done: nothing waits");
+    kup.run(&format!("why {named} cp1")).exits(0).prints("cp1 is done");
     kup.run(&format!("why {named}")).exits(0).prints(tree.lines().next().unwrap());
 }
 
@@ -82,16 +82,17 @@ fn why_explains_a_running_run_and_the_order_of_its_nodes() {
     // A running kup holds a lock on the journal.
     let file = fs::File::open(journal(&kup)).unwrap();
     file.lock().unwrap();
-    let why = kup.run("why").exits(0).prints(" is under way\n  w1 waits ");
-    why.prints("    <- drain\n      <- pod default/stubborn-w1-0\n        <- PDB default/stubborn-w1 has no pod to spare");
-    let front =
-        kup.run("why w2").exits(0).prints("w2 waits for the turn of `package repository minor=v1.34`\n  <- the canaries must end well first: w1\n");
-    front.prints("    <- w1 waits ").prints("      <- drain\n");
+    let why = kup.run("why").exits(0).prints(" is in progress\n  w1 has been waiting for ");
+    why.prints("    <- drain\n      <- pod default/stubborn-w1-0\n        <- PDB default/stubborn-w1 allows no disruptions");
+    let front = kup.run("why w2").exits(0).prints(
+        "w2 is waiting to start `package repository minor=v1.34`\n  <- the canaries must succeed first: w1\n",
+    );
+    front.prints("    <- w1 has been waiting for ").prints("      <- drain\n");
     drop(file);
     let why = kup
         .run("why")
         .exits(0)
-        .prints("was interrupted: the kup that did it is gone\n  w1 waited when kup ended\n");
+        .prints("was interrupted: its kup process exited\n  w1 was waiting when kup exited\n");
     why.prints("next: kup resume 2");
 }
 
@@ -119,12 +120,12 @@ fn a_missing_approval_is_reported_with_its_command() {
     let kup = Kup::new().with("up.kup", text);
     kup.run("run up.kup --yes --sim 1+3@v1.33.4").exits(3);
     for line in ["why", "why w2"] {
-        let why = kup.run(line).exits(0).prints("s/each waits for an answer\n");
+        let why = kup.run(line).exits(0).prints("s/each is waiting for approval\n");
         why.prints("<- is the canary well?\n").prints("hint: kup approve 2");
     }
     kup.run("abort --yes --why enough").exits(0);
-    let why = kup.run("why").exits(0).prints(" was ended for good, asked by tester@");
-    assert!(!why.stdout.contains("waits for an answer"), "{}", why.stdout);
+    let why = kup.run("why").exits(0).prints(" was aborted, requested by tester@");
+    assert!(!why.stdout.contains("is waiting for approval"), "{}", why.stdout);
 }
 
 #[test]
@@ -132,9 +133,9 @@ fn a_finished_run_waits_for_nothing() {
     let kup = Kup::new().with_main_job();
     kup.run("run up.kup --yes --sim --set target=v1.34.2").exits(0);
     assert_eq!(kup.run("why").exits(0).stdout.lines().count(), 1);
-    kup.run("why").prints(" is done: nothing waits\n");
+    kup.run("why").prints(" is done\n");
     assert_eq!(asked(&kup, "why")["causes"], serde_json::json!([]));
-    kup.run("why cp1").exits(0).prints("cp1 is done: nothing waits\n");
+    kup.run("why cp1").exits(0).prints("cp1 is done\n");
     Kup::new().run("why w1").exits(2).says("no run");
 }
 
@@ -155,17 +156,17 @@ fn an_unreachable_node_and_a_held_lock_are_reported() {
     // The host responds while kup creates the plan. Later it is stopped.
     let child = kup.begin(&format!("run up.kup --yes {OPTIONS}"));
     wait(|| kup.path("begun").exists().then_some(()));
-    let first = kup.run("why").exits(0).prints(" is under way\n");
+    let first = kup.run("why").exits(0).prints(" is in progress\n");
     assert_eq!(first.stdout.lines().count(), 1, "nothing is waiting yet: {}", first.stdout);
-    kup.run("why a").exits(0).prints("a has not begun\n  <- run command ");
+    kup.run("why a").exits(0).prints("a has not started\n  <- run command ");
     hosts.vanish();
     fs::write(kup.path("go"), "").unwrap();
     // The delay is random, so the next attempt can already be running when `why` is called.
-    let why = wait(|| Some(kup.run("why a")).filter(|why| why.stdout.contains("a tries again in ")));
+    let why = wait(|| Some(kup.run("why a")).filter(|why| why.stdout.contains("a will retry in ")));
     why.exits(0).prints(" failed").prints("cannot reach a");
     kup.run("pause").exits(0);
     kup.ended(child).exits(3);
-    kup.run("why").exits(0).prints("a is to be tried again");
+    kup.run("why").exits(0).prints("a will be retried");
     // Another run holds the lock of the same hosts.
     let lock = kup.state().join("locks/hosts.lock");
     let held = fs::File::options().read(true).write(true).open(&lock).unwrap();
@@ -173,7 +174,7 @@ fn an_unreachable_node_and_a_held_lock_are_reported() {
     let content = serde_json::json!({"pid": 1, "host": "h", "user": "u", "run": "20261121-120305-4f2a", "since": "2026-11-21T12:03:05Z"});
     fs::write(&lock, content.to_string()).unwrap();
     let why = kup.run("why").exits(0);
-    why.prints("run 20261121-120305-4f2a has the lock of the cluster since 2026-11-21T12:03:05Z");
+    why.prints("run 20261121-120305-4f2a has held the cluster lock since 2026-11-21T12:03:05Z");
 }
 
 fn wait<T>(mut until: impl FnMut() -> Option<T>) -> T {

@@ -19,7 +19,10 @@ fn a_negative_number_is_refused_with_what_is_allowed() {
         "kup runs prune --keep -4",
     ] {
         let error = Args::try_parse_from(line.split(' ')).unwrap_err().to_string();
-        assert!(error.contains("'-4'") && error.contains("write a number of at least 0"), "{line}: {error}");
+        assert!(
+            error.contains("'-4'") && error.contains("expected a non-negative integer"),
+            "{line}: {error}"
+        );
     }
 }
 

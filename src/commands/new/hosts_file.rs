@@ -75,7 +75,7 @@ mod tests {
                         [[host]]\nname = \"w1\"\nssh = \"ops@10.0.0.11\"\nroles = [\"worker\"]\n";
         assert_eq!(of_cluster(&cluster(), "ops@InternalIP").unwrap(), expected);
         let error = of_cluster(&cluster(), "ops@ExternalIP").unwrap_err();
-        assert!(error.message.contains("does not say how ssh reaches node cp1"), "{error:?}");
+        assert!(error.message.contains("gives no SSH address for node cp1"), "{error:?}");
         assert!(error.hints[0].contains("InternalIP (10.0.0.1)"), "{error:?}");
     }
 

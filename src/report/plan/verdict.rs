@@ -69,6 +69,6 @@ mod tests {
         assert_eq!(blocked, ("not_ready", "preflight: not ready: a, b, c, 2 more".to_string()));
         let fails_now = verdict(&[], &["check etcd", "check flags"], 1);
         assert_eq!(fails_now.0, "ready_with_warnings");
-        assert_eq!(fails_now.1, "preflight: not ready now, but checked again during the run: check etcd");
+        assert_eq!(fails_now.1, "preflight: not ready yet; checked again during the run: check etcd");
     }
 }

@@ -75,7 +75,7 @@ fn a_resumed_simulation_accepts_the_same_findings() {
                --accept disk-space@w2 --why later";
     kup.run(run).exits(3);
     let resumed = kup.run("resume --yes --without w1").exits(0);
-    assert!(!resumed.stderr.contains("does not succeed again"), "{}", resumed.stderr);
+    assert!(!resumed.stderr.contains("failed on replay"), "{}", resumed.stderr);
 }
 
 /// The add-on contains a budget that can never be met. The check after it must find this budget.
@@ -105,7 +105,7 @@ fn resume_can_accept_a_finding_of_a_check_in_the_middle_of_a_run() {
     let resumed = again(&kup, &words).exits(0);
     assert!(resumed.stdout.contains("accepted disruption-budget@default/one by "), "{}", resumed.stdout);
     // The first process has changed something.
-    assert!(!resumed.stderr.contains("because nothing had to be changed"), "{}", resumed.stderr);
+    assert!(!resumed.stderr.contains("already up to date"), "{}", resumed.stderr);
     kup.run("status").exits(0).prints("accepted: disruption-budget@default/one by ");
 }
 
@@ -152,7 +152,7 @@ fn doc_explains_a_name_that_is_both_a_playbook_and_a_module() {
     let kup = Kup::new();
     kup.run("doc std/preflight")
         .exits(0)
-        .prints("`std/preflight` is the name of a playbook and of a module")
+        .prints("`std/preflight` is both a playbook and a module")
         .prints("kup run std/preflight")
         .prints("check disruption budgets");
     kup.run("doc std/preflight.kup")

@@ -51,13 +51,13 @@ fn a_request_has_all_that_a_board_asks_for() {
     assert_eq!(
         headings,
         [
-            "Open points",
+            "Open issues",
             "Impact",
             "Schedule",
             "Procedure",
             "When to stop",
             "Backup",
-            "Way back",
+            "Rollback",
             "Verification"
         ]
     );
@@ -66,20 +66,20 @@ fn a_request_has_all_that_a_board_asks_for() {
         &[
             ": Kubernetes v1.35.12 to v1.36.8\n",
             "| ticket | CHG-7 |\n| owner | platform |\n| approver | board |\n| on call | \\*pager\\* |\n",
-            "| reason | Kubernetes v1.35 gets no security fixes after 20",
-            "| risk | **medium**. The only replica stops in shop/billing.",
+            "| reason | Kubernetes v1.35 stops receiving security fixes after 20",
+            "| risk | **medium**. Single-replica downtime for shop/billing.",
             "| shop/billing | 0 of 1: down |",
             "| db/postgres | 2 of 3 |",
             "| db/kafka | 2 of 3 |",
             "| ml/train | 3 of 4 |",
             "| expected end | Thu ",
-            "| end in the worst case | ",
+            "| worst-case end | ",
             "| if the window closes | ",
             "10m of soak time",
             "up to 2 failed workers",
             "kup run std/node-replace --set old=NODE --set gone=true",
-            "A drain fails after 15m, on some nodes after 3h.",
-            "these steps broke no safety rule",
+            "A drain times out after 15m, on some nodes after 3h.",
+            "These steps violated no safety rules",
             "`check versions`, `wait workloads`",
         ],
     );
@@ -103,7 +103,7 @@ fn a_pause_is_at_the_top_and_its_fix_prevents_it() {
         .exits(3)
         .says("warning: db/postgres: the run ")
         .prints("timed out after 15m");
-    let (fix, _) = top.split_once("To do: add `").unwrap().1.split_once('`').unwrap();
+    let (fix, _) = top.split_once("Fix: add `").unwrap().1.split_once('`').unwrap();
     assert!(!request(&kup, &format!("{up} {fix}")).contains("db/postgres: the run "));
     kup.enter(&format!("{up} {fix} --yes")).exits(0);
 }
@@ -114,8 +114,8 @@ fn a_loss_of_data_is_at_the_top() {
         .with("c.toml", database("emptydir = true\n[[workload]]\nname = \"debug\"\nkind = \"Pod\""));
     let page = request(&kup, &format!("{UP} --set emptydir=delete --set unmanaged=delete"));
     let (top, _) = page.split_once("## Impact").unwrap();
-    has(top, &["**medium**. Accepted loss of data in db/postgres, default/debug."]);
-    has(&page, &["Loss of data in db/postgres: volume data"]);
+    has(top, &["**medium**. Accepted data loss in db/postgres, default/debug."]);
+    has(&page, &["Data loss in db/postgres: volume data"]);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn the_proposed_option_for_emptydirs_has_the_same_risk_as_an_accepted_finding() 
     assert!(!refused.contains("--accept"), "{refused}");
 
     for line in [proposed, &format!("{UP} --accept data-loss --why caches")] {
-        has(&request(&kup, line), &["**medium**. Accepted loss of data in db/postgres."]);
+        has(&request(&kup, line), &["**medium**. Accepted data loss in db/postgres."]);
     }
 }
 
@@ -139,22 +139,22 @@ fn the_command_refuses_a_worse_forecast_although_the_steps_are_the_same() {
     let run = command(&request(&kup, &format!("{UP} --set health=warn")), "upgrade v1.3") + " --yes";
     assert!(run.contains(" --plan ") && !run.contains("--forecast"), "{run}");
     for (shape, why) in [
-        (database("startup = \"2m\"\none_per_node = true"), "db/postgres has no ready pod"),
+        (database("startup = \"2m\"\none_per_node = true"), "db/postgres has no ready pods"),
         (with_budget("10m"), "the run takes about "),
         (with_budget("30m"), "db/postgres: the run will pause"),
-        (with_budget("2m") + "[[workload]]\nname = \"wiki\"\n", "default/wiki has no ready pod"),
+        (with_budget("2m") + "[[workload]]\nname = \"wiki\"\n", "default/wiki has no ready pods"),
     ] {
         kup = kup.with("c.toml", shape);
         kup.enter(&run)
             .exits(4)
-            .says("the forecast is worse than the reviewed one: ")
+            .says("the forecast is worse than when the plan was reviewed: ")
             .says(why)
             .says("nothing was changed");
     }
     assert!(!kup.state().join("runs").exists());
     // Clusters change a little between the review and the run.
     kup = kup.with("c.toml", with_budget("130s"));
-    kup.enter(&run.replace(".v2.", ".x2.")).exits(2).says("copy the whole value");
+    kup.enter(&run.replace(".v2.", ".x2.")).exits(2).says("copy the full value");
     kup.enter(&format!("{run} --set batch=2")).exits(4).says("the plan has changed");
     kup.enter(&run).exits(0);
 }
@@ -198,7 +198,7 @@ fn each_hop_has_its_own_way_back() {
         &[
             "rollback-control-plane --set to=v1.35.12",
             "rollback-control-plane --set to=v1.36.",
-            "while it has v1.37.3",
+            "whole cluster from v1.37.3",
         ],
     );
 }
@@ -211,8 +211,8 @@ fn a_request_says_what_a_playbook_lacks() {
     has(
         &page,
         &[
-            "saves no snapshot",
-            "There is no way back.",
+            "does not save an etcd snapshot",
+            "Rollback is not possible.",
             "no check after its last change",
             "| duration | unknown |",
         ],
@@ -237,7 +237,7 @@ fn an_accepted_loss_of_data_stays_at_the_top_with_its_reason() {
         &kup,
         &format!("{UP} --set emptydir=delete --accept data-loss@db/postgres --why 'only a cache'"),
     );
-    has(&page, &["**medium**. Accepted loss of data in db/postgres.", ": only a cache\n"]);
+    has(&page, &["**medium**. Accepted data loss in db/postgres.", ": only a cache\n"]);
     kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(0);
 }
 
@@ -246,8 +246,8 @@ fn a_run_can_end_without_the_only_node_that_a_pod_can_use() {
     let kup = Kup::new().with("c.toml", database("one_per_node = true").replace("count = 4", "count = 3"));
     kup.enter(&format!("{UP} --fault F23@w3 --yes")).exits(3);
     let ran = kup.enter("resume --without w3 --yes").exits(0).says("except w3").says("--only w3");
-    ran.says("2 of 3 pods are ready, 3 before; the run has left out w3");
-    kup.enter("status").prints("not recovered yet: 2 of 3 ready");
+    ran.says("2 of 3 pods are ready (was 3); the run excludes w3");
+    kup.enter("status").prints("still degraded: 2 of 3 ready");
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn after_a_patch_of_etcd_the_request_names_the_tag_and_its_own_snapshot() {
     let kup = Kup::new().with("tag.yaml", tag);
     kup.enter("run std/kubeadm-config --set from=tag.yaml --sim 1+2@v1.36.8 --yes").exits(0);
     let page = request(&kup, &format!("upgrade v1.37.3 --sim run:{}", last_run(&kup)));
-    has(&page, &["keeps etcd at 3.6.11-0, although v1.37 comes with 3.7", "edit configmap kubeadm-config"]);
+    has(&page, &["pins etcd to 3.6.11-0, but v1.37 ships 3.7", "edit configmap kubeadm-config"]);
     let snapshot = page.lines().find(|line| line.ends_with(".db")).unwrap().trim();
     kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(0).prints(snapshot);
 }

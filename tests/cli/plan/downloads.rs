@@ -59,5 +59,5 @@ fn the_list_of_a_blocked_plan_says_which_images_it_does_not_know() {
 
     let ran = Kup::new().run(&format!("{line} --downloads")).exits(0);
     let ran = ran.prints("kube-apiserver: [\"v1.34.99\"]").prints("#   kubeadm 1.34.99 (apt, amd64)");
-    ran.says("the list is not complete").says("kubeadm config images list --kubernetes-version v1.34.99");
+    ran.says("the list is incomplete").says("kubeadm config images list --kubernetes-version v1.34.99");
 }

@@ -27,7 +27,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
 fn a_plan_says_that_other_nodes_lack_room() {
     let job = "std/kubeadm-minor --set target=v1.34.2 --sim 1+2@v1.33.4 --fault F31@w1";
     let plan = Kup::new().run(&format!("plan {job}")).exits(0);
-    plan.prints("drain of w1: it cannot finish").prints("every other node has its maximum number of pods");
+    plan.prints("drain of w1: cannot finish").prints("every other node is at its pod limit");
     Kup::new().run(&format!("run {job} --yes")).exits(3);
 
     // Here the pods of the budget get the little room, because they leave first.
@@ -54,11 +54,11 @@ fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
     let job = "std/workers-only --sim c.toml --fault F63@w1";
     kup.run(&format!("plan {job}"))
         .exits(0)
-        .prints("w1 was cordoned before the run and stays cordoned, so some pods do not start again: ")
-        .prints("\n    to do: `kubectl uncordon w1`\n");
+        .prints("w1 was cordoned before the run and stays cordoned, so some pods will stay Pending: ")
+        .prints("\n    fix: `kubectl uncordon w1`\n");
     // The workloads have no other node, so the last step waits for them in vain.
     let ran = kup.run(&format!("run {job} --yes")).exits(3);
-    ran.prints("w1 takes no new pods until you uncordon it: kubectl uncordon w1");
+    ran.prints("w1 stays unschedulable until you run `kubectl uncordon w1`");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_long_job_on_a_gpu_has_time_to_end() {
     let kup = Kup::new().with("c.toml", shape);
     for job in ["rollback-worker --set to=v1.33.4", "node-reboot --set always=true"] {
         let plan = kup.run(&format!("plan std/{job} --steps --sim c.toml")).exits(0);
-        let plan = plan.prints(": pods may take 2h to end\n");
+        let plan = plan.prints(": pods may take 2h to terminate\n");
         assert!(!plan.stdout.contains("pause"), "{}", plan.stdout);
     }
 }
@@ -80,7 +80,7 @@ fn a_plan_says_when_the_run_pauses_because_a_drain_takes_too_long() {
         [[workload]]\nname = \"db\"\ngrace_period = \"20m\"\n";
     let kup = Kup::new().with("c.toml", shape);
     let plan = kup.run("plan std/workers-only --set target=v1.34.2 --sim c.toml").exits(0);
-    plan.prints("default/db: the run can pause, because its pods may take 20m to stop, and a drain times out after 15m").prints("to do: add `--set drain_timeout=40m`");
+    plan.prints("default/db: the run may pause, because its pods may take 20m to terminate, and the drain times out after 15m").prints("fix: add `--set drain_timeout=40m`");
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_change_request_has_the_drains_and_all_possible_changes() {
 #[test]
 fn a_plan_without_drains_has_no_forecast() {
     let plan = Kup::new().run("plan std/etcd-backup --sim 1+1@v1.33.4").exits(0);
-    assert!(!plan.stdout.contains("fewest ready pods"), "{}", plan.stdout);
+    assert!(!plan.stdout.contains("min ready pods"), "{}", plan.stdout);
 }
 
 #[test]
@@ -102,14 +102,15 @@ fn a_plan_proposes_the_workers_to_begin_with_if_a_large_pod_then_finds_room() {
         [[workload]]\nname = \"small\"\ncpu = \"1\"\nreplicas = 4\n";
     let kup = Kup::new().with("c.toml", shape);
     let line = "plan std/kubeadm-minor --steps --set target=v1.34.2 --sim c.toml";
-    let lacks = "some pods wait until the node is back";
+    let lacks = "some pods stay Pending until the node is back";
     let planned = kup.run(line).exits(0).prints(lacks);
-    let (_, proposal) = planned.stdout.split_once("the order is better with `").expect("a better order");
-    let (option, better) = proposal.split_once("`: ").expect("an option");
-    assert!(better.starts_with("0 times with too few pods instead of 1"), "{better}");
+    let (before, better) =
+        planned.stdout.split_once("` gives a better node order: ").expect("a better order");
+    let (_, option) = before.rsplit_once('`').expect("an option");
+    assert!(better.starts_with("0 periods with degraded workloads instead of 1"), "{better}");
     let other = kup.run(&format!("{line} {option}")).exits(0);
     assert!(!other.stdout.contains("until the node is back"), "{}", other.stdout);
-    assert!(!other.stdout.contains("better with"), "{}", other.stdout);
+    assert!(!other.stdout.contains("better node order"), "{}", other.stdout);
 }
 
 #[test]

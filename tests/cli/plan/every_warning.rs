@@ -17,7 +17,7 @@ workload = [
 
 const JOB: &str = "v1.36.8 --sim c.toml";
 
-const CONTAINERD: &str = "containerd 1.7.27: v1.35 is the last minor";
+const CONTAINERD: &str = "containerd 1.7.27: v1.35 is the last Kubernetes version";
 
 fn kup() -> Kup {
     Kup::new().with("c.toml", CLUSTER)
@@ -74,6 +74,6 @@ fn the_reason_for_an_offer_is_directly_above_its_question() {
     let kup = kup();
     let line = format!("kup upgrade {JOB} --set emptydir=delete");
     let Some(terminal) = Terminal::open(&kup, (200, 4), &line) else { return };
-    let screen = terminal.shows("in the same drain? [y/N]");
+    let screen = terminal.shows("during the same drain? [y/N]");
     assert!(screen.contains(CONTAINERD), "{screen}");
 }

@@ -53,7 +53,7 @@ fn the_certificate_of_another_node_blocks_the_plan() {
     let files = [("/etc/kubernetes/kubelet.conf", "client-certificate: /etc/n1.pem\n"), ("/etc/n1.pem", pem)];
     let text = blockers("v1.33.4", "v1.34.2", &files);
     assert!(
-        text.starts_with("cp1: /etc/kubernetes/kubelet.conf has the certificate of `system:node:n1`"),
+        text.starts_with("cp1: /etc/kubernetes/kubelet.conf contains a certificate for `system:node:n1`"),
         "{text}"
     );
 }
@@ -68,9 +68,9 @@ fn the_plan_follows_flags_to_their_files() {
         ("/etc/kubelet.d/10-gates.conf", "featureGates:\n  SeccompDefault: true\n"),
     ];
     let text = blockers("v1.28.15", "v1.29.14", &files);
-    assert!(text.contains("v1beta3, which is gone since v1.29: /out/c.yaml"), "{text}");
+    assert!(text.contains("v1beta3, which was removed in v1.29: /out/c.yaml"), "{text}");
     assert!(
-        text.contains("SeccompDefault, which is gone since v1.29: /etc/kubelet.d/10-gates.conf"),
+        text.contains("SeccompDefault, which was removed in v1.29: /etc/kubelet.d/10-gates.conf"),
         "{text}"
     );
 }

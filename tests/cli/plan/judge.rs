@@ -26,7 +26,7 @@ fn is_refused(text: &str, shape: &str, code: &str) {
 #[track_caller]
 fn is_accepted(text: &str, shape: &str) -> Ran {
     let ran = plan(text, shape);
-    assert!(ran.code == 0 && !ran.stderr.contains("not judged: "), "{text}{}", ran.stderr);
+    assert!(ran.code == 0 && !ran.stderr.contains("unverified: "), "{text}{}", ran.stderr);
     ran
 }
 
@@ -122,7 +122,7 @@ fn safe_commands_of_the_user_are_accepted() {
         wait until "own-probe https://localhost:6443""#;
     is_accepted(&each("control_plane", waits), "3+1@v1.33.4");
     let ran = is_accepted(&each("workers", "run command \"echo reboot; own-tool reboot\""), "1+3@v1.33.4");
-    assert!(ran.stderr.contains("does not know what these commands change: own-tool\n"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("cannot simulate these commands: own-tool\n"), "{}", ran.stderr);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn an_unknown_command_counts_only_for_the_claims_of_its_own_task() {
 fn a_few_workers_stand_for_a_large_cluster() {
     let stop = "run command \"systemctl stop kubelet\"\nsoak 1m\nrun command \"systemctl start kubelet\"";
     let ran = is_accepted(&each("workers batch=20", stop), "1+50@v1.33.4");
-    assert!(ran.stderr.contains("rehearsed this plan with 3 of 50 workers"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("the plan was rehearsed with 3 of 50 workers"), "{}", ran.stderr);
     is_refused(&each("workers batch=50", stop), "1+50@v1.33.4", "K0807");
     let one = each("workers", "run command \"date\"\nif node.name == \"w37\" { run command \"reboot\" }");
     assert!(plan(&one, "1+50@v1.33.4").exits(4).stderr.contains("w37 went down"));
@@ -289,10 +289,10 @@ fn a_folder_of_patches_does_not_stop_the_rehearsal() {
 fn steps_that_the_rehearsal_cannot_judge_must_be_accepted() {
     let kup = Kup::new().with("my.kup", each("workers", "run command \"false && reboot\""));
     let refused = kup.run("plan my.kup --sim 1+2@v1.33.4").exits(4);
-    refused.says("w1 run command \"false && reboot\": not judged: ").says("--accept unjudged-steps --why");
+    refused.says("w1 run command \"false && reboot\": unverified: ").says("--accept unjudged-steps --why");
     kup.run("run my.kup --sim 1+2@v1.33.4 --yes").exits(4);
     let accepted = kup.run("plan my.kup --sim 1+2@v1.33.4 --accept unjudged-steps --why checked").exits(0);
-    assert!(!accepted.says("not judged: ").stderr.contains("no check reports it"));
+    assert!(!accepted.says("unverified: ").stderr.contains("no check reports it"));
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn a_reboot_that_the_simulator_does_not_reach_needs_a_drain_or_an_acceptance() {
         ["own-check || reboot", "main() { shutdown -r now; }; main", "while own-check; do reboot; done"]
     {
         let step = format!("run command {line:?}");
-        plan(&each("workers", &step), "1+2@v1.33.4").exits(4).says("not judged: it can stop its node");
+        plan(&each("workers", &step), "1+2@v1.33.4").exits(4).says("unverified: it may shut down its node");
         is_accepted(&each("workers", &format!("drain\n{step}\nuncordon")), "1+2@v1.33.4");
     }
 }
@@ -310,8 +310,7 @@ fn a_reboot_that_the_simulator_does_not_reach_needs_a_drain_or_an_acceptance() {
 fn the_rollback_of_a_playbook_without_undo_blocks_is_rehearsed() {
     for change in [r#"write file "/etc/a" text="new""#, r#"run command "touch /etc/a" keeps="/etc/a""#] {
         let text = each("workers", &format!("{change}\nwait until \"cat /etc/a\" {{ timeout 1m }}"));
-        is_accepted(&text, "1+1@v1.33.4")
-            .says("fails in the simulated rollback: this wait does not pass on w1");
+        is_accepted(&text, "1+1@v1.33.4").says("fails in the simulated rollback: this wait fails on w1");
     }
 }
 
@@ -358,7 +357,7 @@ fn a_simulated_run_that_breaks_a_law_is_not_done() {
     assert!(!ran.stderr.contains(" done: "), "{}", ran.stderr);
     let ran = kup.run("test my.kup");
     assert!(
-        ran.code != 0 && format!("{}{}", ran.stdout, ran.stderr).contains("a broken law: K0806"),
+        ran.code != 0 && format!("{}{}", ran.stdout, ran.stderr).contains("safety rule violated: K0806"),
         "{}",
         ran.stderr
     );
@@ -391,8 +390,6 @@ fn the_programs_of_a_command_decide_the_warning_of_an_outage() {
     for step in [r#"run command "sh -c 'systemctl try-restart app'""#, r#"run script "./up.sh""#] {
         assert!(said(step).contains("on 2 of 3 nodes at the same time. If"), "{step}");
     }
-    assert!(
-        said(r#"run command "bounce app""#).contains("kup does not know whether it interrupts a service")
-    );
+    assert!(said(r#"run command "bounce app""#).contains("kup cannot tell whether it interrupts a service"));
     assert!(!said(r#"run command "echo never stop the app""#).contains("at the same time"));
 }

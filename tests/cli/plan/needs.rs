@@ -56,9 +56,9 @@ fn assert_one(text: &str, beginning: &str) {
 
 #[test]
 fn swap_that_returns_with_the_boot_blocks_a_reboot() {
-    assert_one(&findings(REBOOT, &[SWAP], "true"), "blocked: w1: `UUID=2c3d` in /etc/fstab turns swap on");
+    assert_one(&findings(REBOOT, &[SWAP], "true"), "blocked: w1: `UUID=2c3d` in /etc/fstab enables swap");
     let cron = ("/var/spool/cron/crontabs/root", "@reboot /sbin/swapoff -a\n");
-    assert_one(&findings(REBOOT, &[SWAP, cron], "true"), "risk: w1: `UUID=2c3d` in /etc/fstab turns swap on");
+    assert_one(&findings(REBOOT, &[SWAP, cron], "true"), "risk: w1: `UUID=2c3d` in /etc/fstab enables swap");
     let unit = ("/etc/systemd/system/own-swap.service", "ExecStop=/sbin/swapoff -a\n");
     assert_one(&findings(REBOOT, &[SWAP, unit], "true"), "blocked: w1: `UUID=2c3d`");
     assert!(!findings(UPGRADE, &[SWAP], "true").contains("swap"), "an upgrade does not reboot");
@@ -77,7 +77,7 @@ fn swap_that_stays_off_or_is_allowed_is_no_finding() {
 fn a_service_that_is_not_enabled_blocks_a_reboot() {
     for service in ["kubelet", "containerd"] {
         let text = findings(REBOOT, &[], &format!("systemctl disable {service}"));
-        assert_one(&text, &format!("blocked: w1: the service {service} is not enabled"));
+        assert_one(&text, &format!("blocked: w1: service {service} is not enabled"));
     }
 }
 
@@ -86,10 +86,10 @@ fn a_broken_configuration_blocks_each_plan_that_starts_its_program() {
     let kubelet = ("/var/lib/kubelet/config.yaml", "kind: KubeletConfiguration\n  maxPods: [1\n");
     for playbook in [REBOOT, CONTAINERD, UPGRADE] {
         let text = findings(playbook, &[kubelet], "true");
-        assert!(text.contains("blocked: w1: the kubelet cannot start again"), "{}: {text}", playbook.0);
+        assert!(text.contains("blocked: w1: the kubelet cannot restart"), "{}: {text}", playbook.0);
     }
     for (file, cause) in
-        [("disabled_plugins = [\"cri\"]\n", "turns off the CRI plugin"), ("[plugins\n", "not valid TOML")]
+        [("disabled_plugins = [\"cri\"]\n", "disables the CRI plugin"), ("[plugins\n", "not valid TOML")]
     {
         let text = findings(CONTAINERD, &[(RUNTIME, file)], "true");
         assert!(text.starts_with("blocked: w1: ") && text.contains(cause), "{text}");
@@ -102,7 +102,7 @@ fn a_kubelet_that_an_update_has_installed_blocks_a_reboot() {
                   apt-mark unhold kubelet && apt-get install -y kubelet=1.34.2-1.1";
     assert_one(
         &findings(REBOOT, &[], update),
-        "blocked: w1: the kubelet v1.33.4 runs, but v1.34.2 is installed",
+        "blocked: w1: kubelet v1.33.4 is running, but v1.34.2 is installed",
     );
 }
 
@@ -123,9 +123,9 @@ fn a_reboot_names_what_only_the_running_system_has() {
     let text = findings(REBOOT, &files, "systemctl stop firewalld");
     let expected = [
         "blocked: w1: the disk `/dev/sdc1` of /etc/fstab does not exist",
-        "risk: w1: /var/lib/containerd is mounted, but not by /etc/fstab",
-        "risk: w1: no file loads the module br_netfilter",
-        "risk: w1: no file sets net.ipv4.ip_forward",
+        "risk: w1: /var/lib/containerd is mounted, but is not in /etc/fstab",
+        "risk: w1: the br_netfilter module is not loaded at boot",
+        "risk: w1: net.ipv4.ip_forward is not set at boot",
         "risk: w1: firewalld is stopped",
         "risk: w1: SELinux is permissive now",
     ];
@@ -159,12 +159,12 @@ fn a_setting_with_which_the_new_containerd_runs_no_pods_blocks_its_upgrade() {
     let mirrors = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.\"docker.io\"]\nendpoint = [\"https://m.example\"]\n";
     let text = findings(CONTAINERD, &[(RUNTIME, mirrors)], "true");
     assert!(
-        text.starts_with("blocked: w1: containerd 2.2.0 has a bug, which 2.2.2 fixes: it does not load"),
+        text.starts_with("blocked: w1: containerd 2.2.0 has a bug (fixed in 2.2.2): it fails to load"),
         "{text}"
     );
     let text = findings(("containerd", &[("release", "2.2.2")]), &[(RUNTIME, mirrors)], "true");
     assert!(
-        !text.contains("blocked") && text.contains("the kubelet has the cgroup driver systemd"),
+        !text.contains("blocked") && text.contains("the kubelet uses the cgroup driver systemd"),
         "{text}"
     );
 }
@@ -174,7 +174,10 @@ fn missing_holds_block_an_upgrade_of_the_system_before_the_first_change() {
     let both = ("kubeadm-and-os", UPGRADE.1);
     assert!(!findings(both, &[], "true").contains("holds"));
     let text = findings(both, &[], "apt-mark unhold kubelet");
-    assert!(text.starts_with("blocked: w1: it would bring kubelet to another version"), "{text}");
+    assert!(
+        text.starts_with("blocked: w1: the OS update would also change the version of kubelet"),
+        "{text}"
+    );
 }
 
 /// Plans a playbook with a required webhook for pods that has these selectors. Only the namespace `shop` has the label `mesh`.

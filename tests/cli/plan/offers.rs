@@ -29,16 +29,16 @@ fn each_yes_sets_its_value_and_shows_the_option_for_the_next_time() {
     let shape = std::fs::read_to_string(kup.path("c.toml")).unwrap();
     let kup = kup.with("c.toml", shape.replace("\"app02\"\n", "\"app02\"\nreplicas = 2\n"));
     let Some(terminal) = Terminal::open(&kup, (80, 24), UPGRADE) else { return };
-    terminal.shows("Start a second pod first?");
+    terminal.shows("Start a surge pod before each eviction?");
     terminal.types("y");
     let screen = terminal.shows(DELETE);
-    assert!(screen.contains("Next time, `--set surge=true` gives this answer."), "{screen}");
+    assert!(screen.contains("Next time, pass `--set surge=true` to skip this question."), "{screen}");
     assert!(screen.contains("\n  default/app02  "), "{screen}");
 
     terminal.types("y");
     let screen = terminal.shows(CONFIRM);
     assert!(
-        screen.contains("`--set emptydir=delete`") && screen.contains("2 applications lose emptyDir data"),
+        screen.contains("`--set emptydir=delete`") && screen.contains("2 workloads will lose emptyDir data"),
         "{screen}"
     );
     assert!(!kup.state().join("runs").exists(), "an answer must not start the run");
@@ -70,7 +70,7 @@ fn a_long_list_comes_on_request_and_a_no_refuses_the_run() {
         return;
     };
     let screen = terminal.shows(&format!("{DELETE} [l]ist all or [y/N]"));
-    assert!(screen.contains("12 applications") && !screen.contains("app12"), "{screen}");
+    assert!(screen.contains("12 workloads") && !screen.contains("app12"), "{screen}");
 
     terminal.types("l");
     assert!(terminal.shows(&format!("{DELETE} [y/N]")).contains("default/app12"));

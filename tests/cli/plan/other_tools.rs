@@ -41,7 +41,10 @@ fn a_node_of_cluster_api_gets_no_other_version_but_can_be_rebooted() {
         blockers_with_cluster_api("drain\n install kubelet version=v1.34.2\n restart kubelet\n uncordon");
     let reboot = blockers_with_cluster_api("drain\n reboot always=true\n uncordon");
 
-    assert!(upgrade.iter().any(|text| text.contains("Cluster API owns this cluster: w2 has")), "{upgrade:?}");
+    assert!(
+        upgrade.iter().any(|text| text.contains("Cluster API manages this cluster: w2 has")),
+        "{upgrade:?}"
+    );
     assert_eq!(reboot, [""; 0]);
 }
 

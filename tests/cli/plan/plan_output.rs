@@ -20,12 +20,12 @@ fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
     plan.prints("\nduration: about ")
         .prints("; workers about ")
         .prints("not included: download packages, download images;")
-        .prints("\n  pods on 5 nodes stop, and start again on other nodes\n")
-        .prints("the API server on 3 nodes may stop and start again\n")
-        .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m after the start): kup rollback")
+        .prints("\n  pods on 5 nodes are evicted and rescheduled on other nodes\n")
+        .prints("the API server on 3 nodes may restart\n")
+        .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback")
         .says("preflight: ready with warnings: check etcd to=v1.34.2\n");
     let alone = Kup::new().run(&format!("plan {MINOR} 1+1@v1.33.4")).exits(0);
-    alone.prints("meanwhile the API does not answer, because there is no other one");
+    alone.prints("it is the only one, so the API will be down during the restart");
 }
 
 #[test]
@@ -33,9 +33,9 @@ fn a_plan_for_k3s_and_rke2_says_that_the_api_server_restarts() {
     for (name, vendor) in [("k3s", "+k3s1"), ("rke2", "+rke2r1")] {
         let plan = format!("plan std/{name} --set target=v1.34.2{vendor} --sim");
         let alone = Kup::new().run(&format!("{plan} 1+2@v1.33.13{vendor}")).exits(0);
-        alone.prints("the API server on cp1 may stop and start again; meanwhile the API does not answer");
+        alone.prints("the API server on cp1 may restart; a two-member etcd cluster loses quorum, so the API will be down");
         let three = Kup::new().run(&format!("{plan} 3+2@v1.33.13{vendor}")).exits(0);
-        three.prints("the API server on 3 nodes may stop and start again\n");
+        three.prints("the API server on 3 nodes may restart\n");
     }
 }
 
@@ -43,9 +43,9 @@ fn a_plan_for_k3s_and_rke2_says_that_the_api_server_restarts() {
 fn pods_of_the_only_node_start_again_on_the_same_node() {
     let impact = |cluster: &str, again: &str| {
         let plan = Kup::new().run(&format!("plan {MINOR} {cluster}"));
-        plan.prints(&format!("  pods on cp1 stop, and start again {again}\n"));
+        plan.prints(&format!("  pods on cp1 are evicted and rescheduled {again}\n"));
     };
-    impact("1+0@v1.33.4", "when it is uncordoned, because there is no other node");
+    impact("1+0@v1.33.4", "once it is uncordoned, because there is no other node");
     impact("1+1@v1.33.4 --without w1", "on other nodes");
 }
 
@@ -75,7 +75,7 @@ stage renew {
 "#;
     // Each node takes more than two minutes, so the third one does not fit into the first window.
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4").exits(0);
-    plan.prints("\nduration: about 7m (").prints("for its window, and ends Fri 2026-01-02 02:02 CET, ");
+    plan.prints("\nduration: about 7m (").prints("for its window and finishes Fri 2026-01-02 02:02 CET, ");
     let request = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4 --markdown");
     request
         .prints("| window | daily 02:00-02:03 Europe/Berlin for renew, opens Thu 2026-01-01 02:00 CET |\n");
@@ -94,15 +94,15 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
         .prints(&format!("The SHA-256 of the plan is {hash}.\n"))
         .prints("| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n")
         .prints("| parameters | target=v1.34.2 (--set) |\n")
-        .prints("| window | none, so changes start at once |\n")
-        .prints("| stage | nodes | takes |\n| --- | --- | --- |\n")
+        .prints("| window | none; changes start immediately |\n")
+        .prints("| stage | nodes | duration |\n| --- | --- | --- |\n")
         .prints("\n- check etcd to=v1.34.2: etcd 3.5.21 ")
         .prints("\n    preflight\n      check kubeadm upgrade\n");
     kup.run(&format!("plan {MINOR} --markdown --json")).exits(2);
     let blocked = kup.run(&format!("plan {MINOR} --markdown --fault F14@w3")).exits(4);
     blocked
         .prints("| preflight | not ready |\n")
-        .prints("\n- **forbids the run** check machines to=v1.34.2: ");
+        .prints("\n- **blocks the run** check machines to=v1.34.2: ");
 }
 
 #[test]
@@ -135,9 +135,9 @@ fn a_plan_is_not_ready_if_a_check_fails_now_and_a_command_runs_before_it() {
     // The command could fix the problem, so the run may start.
     let later = kup.run(&format!("plan later.kup {fault} --steps")).exits(0);
     later
-        .prints("? check disruption budgets  fails now, and runs again here\n")
+        .prints("? check disruption budgets  currently fails; checked again at this point\n")
         .says("fails now: check disruption budgets: budget default/stubborn-w1 allows 0 pods")
-        .says("preflight: not ready now, but checked again during the run: check disruption budgets\n");
+        .says("preflight: not ready yet; checked again during the run: check disruption budgets\n");
     let plan = kup.run(&format!("plan later.kup {fault} --json")).exits(0).json().remove(0);
     assert_eq!(plan["verdict"], "ready_with_warnings");
     assert_eq!(plan["fails_now"][0]["step"], "preflight/check-disruption-budgets");
@@ -166,7 +166,7 @@ fn a_plan_and_a_run_say_when_and_where_a_way_back_ends() {
     let kup = Kup::new();
     let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2";
     let planned = kup.run(&format!("plan {upgrade} --set way_back=7d")).exits(0);
-    planned.prints("until `kubeadm upgrade apply` starts again on cp1 (about 7d01h after the start");
+    planned.prints("until `kubeadm upgrade apply` starts again on cp1 (about 7d01h into the run");
     // Each simulated day of a run takes about one second.
     kup.run(&format!("run {upgrade} --set way_back=1h --yes")).exits(3);
     for command in ["status", "why", "report"] {
@@ -199,6 +199,6 @@ fn a_way_back_ends_at_the_first_of_the_steps_whose_order_only_the_run_decides() 
     ] {
         let kup = Kup::new().with("repair.kup", lanes(order, body)).with("a.sh", "true\n");
         let plan = kup.run("plan repair.kup --sim 3+1@v1.33.4").exits(0);
-        plan.prints(&format!("until {until} (less than 1m after the start): kup rollback"));
+        plan.prints(&format!("until {until} (less than 1m into the run): kup rollback"));
     }
 }

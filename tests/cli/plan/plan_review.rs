@@ -88,7 +88,7 @@ fn each_step_is_shown_on_request() {
             .exits(0)
             .prints("+ install kubeadm")
             .prints("wait pods <was.owners, known during the run>");
-        assert!(!plan.stdout.contains('‹') && !plan.stdout.contains("to look"), "{}", plan.stdout);
+        assert!(!plan.stdout.contains('‹') && !plan.stdout.contains(" to check, "), "{}", plan.stdout);
     }
 }
 
@@ -119,7 +119,7 @@ fn the_plan_the_request_the_rehearsal_and_the_run_have_the_same_forecast() {
 fn a_batch_that_is_too_small_for_the_failures_gets_a_warning() {
     let kup = Kup::new();
     let up = "upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 2 --set batch=1";
-    let warning = "allows 2 failed workers, but the run pauses as soon as it has 1";
+    let warning = "allows 2 failed workers, but the run pauses after 1";
     kup.run(&format!("{up} --dry-run")).exits(0).prints(warning).prints("use a `batch` of 3 or more");
     kup.run(&format!("{up} --yes")).exits(0).says(warning);
 }

@@ -44,9 +44,9 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
         "  backup         etcd snapshot into ./snapshots\n",
         "  control plane  cp1, cp2, cp3: one at a time ",
         "  workers        5 nodes: w1 first, then one at a time ",
-        " passed\nImpact    no application stops; 5 run with fewer pods for a while\nExtras    kup moves ",
+        " passed\nImpact    no workload downtime; 5 will be temporarily degraded\nExtras    kup moves ",
         "starts test pods\nDuration  about ",
-        "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1\n",
+        "Rollback  `kup rollback` works until `kubeadm upgrade apply` starts on cp1\n",
     ] {
         assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
     }
@@ -56,13 +56,16 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
 fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
     let kup = Kup::new().with("1.toml", shape(1, 0, 3)).with("43.toml", shape(3, 40, 90));
     for (file, stop, lose) in [
-        ("1.toml", "applications stop", "3 applications"),
-        ("43.toml", "30 applications stop", "90 applications"),
+        ("1.toml", "workloads will be down", "3 workloads"),
+        ("43.toml", "30 workloads will be down", "90 workloads"),
     ] {
         let line = format!("kup upgrade v1.37 --sim {file} --set emptydir=delete");
         let Some(terminal) = Terminal::open(&kup, (80, 24), &line) else { return };
         let screen = before_question(&terminal);
-        assert!(screen.contains(stop) && screen.contains(&format!("{lose} lose emptyDir data")), "{screen}");
+        assert!(
+            screen.contains(stop) && screen.contains(&format!("{lose} will lose emptyDir data")),
+            "{screen}"
+        );
         assert!(!screen.contains("service-45"), "{screen}");
     }
 }
@@ -74,7 +77,7 @@ fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
     let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
     let screen = before_question(&terminal);
     assert!(screen.contains("1 worker, v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
-    assert!(screen.contains("or tell their owners\n"), "a warning must be whole:\n{screen}");
+    assert!(screen.contains("or notify their owners\n"), "a warning must be whole:\n{screen}");
 }
 
 #[test]
@@ -91,7 +94,7 @@ fn the_summary_works_without_utf8_and_the_answer_d_shows_the_details() {
     terminal.types("d");
     terminal.shows("now? [y/N]");
     let all = terminal.scrolled();
-    for piece in ["fewest ready pods", "std/rollback-worker", "restart kubelet"] {
+    for piece in ["min ready pods", "std/rollback-worker", "restart kubelet"] {
         assert!(all.contains(piece), "`{piece}` is missing:\n{all}");
     }
     assert!(terminal.broken_rows().iter().all(|row| row.contains("`kup ")), "{:#?}", terminal.broken_rows());
@@ -110,7 +113,7 @@ fn the_summary_of_any_playbook_has_its_title_and_its_steps() {
     for piece in [
         "Clean up\n3+5@v1.36.8 (simulated): 3 control plane nodes and 5 workers\n",
         "  disks  5 workers: up to 2 at a time\n         run command \"fstrim -a\"\n",
-        "kup cannot foresee what your own commands do",
+        "the impact of your own commands is unknown",
         "next: kup run clean.kup --sim 3+5@v1.36.8\n",
     ] {
         assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
@@ -126,5 +129,5 @@ fn a_rollback_shows_what_it_undoes_before_it_asks() {
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup rollback") else { return };
     let screen = before_question(&terminal);
-    assert!(screen.contains("The rollback undoes 2 steps:\n\n  w2, w1  cordon\n"), "{screen}");
+    assert!(screen.contains("The rollback will undo 2 steps:\n\n  w2, w1  cordon\n"), "{screen}");
 }

@@ -30,7 +30,7 @@ fn a_healthy_cluster_is_ready_without_warnings() {
 fn pods_that_a_drain_refuses_block_the_preflight_until_a_parameter_allows_them() {
     let kup = Kup::new();
     let lone = format!("{SMALL} --fault F28@w1");
-    both_find(&kup, &lone, "not ready", "a drain would delete the emptyDirs of default/lone-w1-0");
+    both_find(&kup, &lone, "not ready", "a drain would delete the emptyDir data of default/lone-w1-0");
     both_find(&kup, &format!("{lone} --set emptydir=delete"), "not ready", "--set unmanaged=delete");
     kup.run(&format!("plan std/preflight {lone} --set emptydir=delete --set unmanaged=delete")).exits(0);
     kup.run(&format!("plan std/preflight {lone} --without w1")).exits(0);
@@ -77,7 +77,9 @@ fn the_preflight_checks_the_options_of_kubeadm() {
 #[test]
 fn pods_without_requests_are_reported_and_can_be_refused() {
     let plan = Kup::new().run(&format!("plan std/preflight {SMALL} --set requests=refuse")).exits(4);
-    plan.says("can overload their next node: kube-system/coredns, shop/api, shop/db, shop/web, shop/worker");
+    plan.says(
+        "can overload the node they move to: kube-system/coredns, shop/api, shop/db, shop/web, shop/worker",
+    );
 }
 
 #[test]
@@ -97,7 +99,7 @@ fn an_upgrade_asks_its_addresses_before_the_first_change_and_after_the_last() {
     }
     kup.run(&format!("plan std/kubeadm-minor {SMALL} --set url=shop"))
         .exits(4)
-        .says("`shop` is not an address");
+        .says("`shop` is not an HTTP or HTTPS URL");
 }
 
 #[test]
@@ -120,5 +122,5 @@ fn an_address_must_answer_with_a_good_status() {
         .prints("/large answers 200; ")
         .prints("/moved answers 302");
     let bad = format!("run {good},http://{host}/broken,http://127.0.0.1:{CLOSED_PORT}/ --yes");
-    kup.run(&bad).exits(3).prints("/broken answers 503; http://127.0.0.1:1/ does not answer: ");
+    kup.run(&bad).exits(3).prints("/broken returned HTTP 503; http://127.0.0.1:1/ is unreachable: ");
 }

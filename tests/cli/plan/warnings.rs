@@ -30,7 +30,7 @@ fn a_certain_pause_comes_first_and_chosen_losses_are_no_warning() {
     let plan = kup.run(&format!("plan {JOB} --set emptydir=delete")).stdout;
     let points: Vec<&str> = plan.lines().filter(|line| line.starts_with("  - ")).collect();
     assert!(points.len() == 1 && points[0].contains("the run will pause"), "{plan}");
-    assert!(plan.contains("12 applications lose emptyDir data"), "{plan}");
+    assert!(plan.contains("12 workloads will lose emptyDir data"), "{plan}");
 
     let plan = kup.run(&format!("plan {JOB} --set emptydir=delete --json")).json().remove(0);
     assert_eq!(plan["warnings"][0]["topic"], "pause");
@@ -41,14 +41,14 @@ fn a_certain_pause_comes_first_and_chosen_losses_are_no_warning() {
 #[test]
 fn the_emptydirs_of_all_nodes_are_one_refusal_without_options_of_kubectl() {
     let kup = cluster(&tools(), "");
-    let plan = kup.run(&format!("plan {JOB}")).exits(4).says("the emptyDirs of 12 applications");
+    let plan = kup.run(&format!("plan {JOB}")).exits(4).says("the emptyDir data of 12 workloads");
     assert_eq!(plan.stderr.matches("blocked: ").count(), 1, "{}", plan.stderr);
     assert!(
         !plan.stderr.contains("--delete-emptydir-data") && !plan.stdout.contains("will pause"),
         "{plan:?}"
     );
 
-    kup.run("upgrade --sim c.toml").exits(0).prints("1 thing to do first");
+    kup.run("upgrade --sim c.toml").exits(0).prints("blocked by 1 issue");
     kup.run(&format!("plan {JOB} --steps")).exits(4).prints("default/tool9: volume data");
 }
 
@@ -56,11 +56,11 @@ fn the_emptydirs_of_all_nodes_are_one_refusal_without_options_of_kubectl() {
 fn one_decision_accepts_the_emptydirs_of_all_or_of_named_applications() {
     let kup = cluster(&tools()[..3], "");
     let two = "--accept data-loss@default/tool1,default/tool2 --why caches";
-    kup.run(&format!("run {JOB} {two} --yes")).exits(4).says("the emptyDirs of default/tool3");
+    kup.run(&format!("run {JOB} {two} --yes")).exits(4).says("the emptyDir data of default/tool3");
 
     let all = "--accept data-loss --why caches";
     let request =
-        kup.run(&format!("plan {JOB} {all} --markdown")).exits(0).prints("**medium**. Accepted loss of data");
+        kup.run(&format!("plan {JOB} {all} --markdown")).exits(0).prints("**medium**. Accepted data loss");
     assert!(
         !request.stdout.contains("no check reports it") && !request.stdout.contains("cannot finish"),
         "{request:?}"
@@ -73,7 +73,7 @@ fn one_decision_accepts_the_emptydirs_of_all_or_of_named_applications() {
 fn accepted_emptydirs_do_not_allow_to_delete_a_pod_without_a_controller() {
     let kup = cluster(&["name = \"debug\", kind = \"Pod\", emptydir = true".to_string()], "");
     let plan = kup.run(&format!("plan {JOB} --accept data-loss --why caches")).exits(4);
-    plan.says("a drain would delete pods that have no controller: default/debug");
+    plan.says("a drain would delete pods without a controller: default/debug");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_wrong_selector_for_jobs_blocks_the_plan() {
     cluster(&[], "")
         .run(&format!("plan {JOB} --set job_selector=team:data"))
         .exits(4)
-        .says("not a selector of labels");
+        .says("not a valid label selector");
 }
 
 #[test]
@@ -98,9 +98,9 @@ fn the_forecast_of_500_applications_is_short_and_notices_one_that_suffers_more()
 
     let run = format!("run {JOB} --plan {}.{value}", plan["hash"].as_str().unwrap());
     for (shape, why) in [
-        (apps(499, &["name = \"db\""]), "default/db has no ready pod"),
+        (apps(499, &["name = \"db\""]), "default/db has no ready pods"),
         (apps(498, &["name = \"db\""]), "the forecast is worse"),
-        (apps(498, &["name = \"app498\", startup = \"20m\""]), "default/app498 has no ready pod"),
+        (apps(498, &["name = \"app498\", startup = \"20m\""]), "default/app498 has no ready pods"),
     ] {
         kup = kup.with("c.toml", shape);
         kup.run(&format!("{run} --yes")).exits(4).says(why);
@@ -124,5 +124,5 @@ fn a_value_of_kup_0_4_0_still_decides() {
     cluster(&workloads, "").run(&run).exits(0);
 
     workloads.push("name = \"blog\"".to_string());
-    cluster(&workloads, "").run(&run).exits(4).says("default/blog has no ready pod");
+    cluster(&workloads, "").run(&run).exits(4).says("default/blog has no ready pods");
 }

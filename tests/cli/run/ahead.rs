@@ -50,7 +50,7 @@ fn kup_why_names_the_hold_of_a_prepared_node() {
     // A running kup holds a lock on the journal.
     let file = std::fs::File::open(&journal).unwrap();
     file.lock().unwrap();
-    kup.run("why w3").exits(0).prints("its node is prepared, and the previous node is not finished");
+    kup.run("why w3").exits(0).prints("its node is prepared, but the previous node has not finished");
 }
 
 #[test]

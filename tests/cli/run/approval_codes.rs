@@ -29,12 +29,10 @@ fn each_approval_needs_its_own_code_or_a_terminal() {
     };
     let (first, second) = (code("restart the app?"), code("tell everybody?"));
     let run = run_id(&kup);
-    kup.run(&format!("approve {run}")).exits(2).says("needs a terminal, or the code of the approval");
+    kup.run(&format!("approve {run}")).exits(2).says("requires a terminal or an approval code");
     kup.run(&format!("resume {run} --yes")).exits(3);
     for wrong in ["0000", second.as_str()] {
-        kup.run(&format!("approve {run} --code {wrong}"))
-            .exits(2)
-            .says("is not the code of an approval above");
+        kup.run(&format!("approve {run} --code {wrong}")).exits(2).says("does not match any approval above");
     }
     let ran = kup.run(&format!("approve {run} --code {}", first.to_lowercase())).exits(3);
     ran.prints("approved first").prints("asks second: tell everybody?");
@@ -53,7 +51,7 @@ fn a_run_still_needs_its_codes_on_another_machine() {
     kup.run(&format!("runs pack {run} run.kuprun")).exits(0);
     let other = Kup::new().with("run.kuprun", std::fs::read(kup.path("run.kuprun")).unwrap());
     other.run("runs unpack run.kuprun").exits(0);
-    other.run(&format!("approve {run}")).exits(2).says("needs a terminal, or the code of the approval");
+    other.run(&format!("approve {run}")).exits(2).says("requires a terminal or an approval code");
 }
 
 #[test]
@@ -61,6 +59,6 @@ fn a_run_without_codes_accepts_none() {
     let kup = Kup::new().with("app.kup", PLAYBOOK);
     kup.run("run app.kup --sim --yes").exits(3);
     let run = run_id(&kup);
-    kup.run(&format!("approve {run} --code 7F3K")).exits(2).says("was started without codes");
+    kup.run(&format!("approve {run} --code 7F3K")).exits(2).says("was started without approval codes");
     kup.run(&format!("approve {run}")).exits(3);
 }

@@ -192,8 +192,8 @@ on failure { continue failures=1 }
     let kup = with_playbook(Kup::new(), "patch.kup", playbook);
     let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c"]) else { return };
     let Some(terminal) = Terminal::open(&kup, (100, 24), &command()) else { return };
-    terminal.shows("✗ a          its output: no mirror");
+    terminal.shows("✗ a          output: no mirror");
     fs::write(kup.path("go"), "").unwrap();
     let screen = terminal.shows("exit 3");
-    assert!(screen.contains("<- its output: no mirror"), "{screen}");
+    assert!(screen.contains("<- output: no mirror"), "{screen}");
 }

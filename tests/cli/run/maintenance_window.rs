@@ -45,7 +45,7 @@ fn straddles(events: &[serde_json::Value]) -> (String, String) {
 #[test]
 fn nodes_start_only_in_their_window_but_always_finish() {
     let kup = Kup::new().with("app.kup", PLAYBOOK);
-    let told = "the window daily 02:00-02:01 Europe/Berlin opens Thu 2026-01-01 02:00 CET, in simulated time: steps with changes wait";
+    let told = "the window daily 02:00-02:01 Europe/Berlin opens Thu 2026-01-01 02:00 CET, in simulated time: all changes wait";
     let plan = kup.run(&format!("plan --steps {LINE}")).exits(0);
     plan.prints("each only in the window daily 02:00-02:01 Europe/Berlin").says(told);
     let plan = kup.run(&format!("plan {LINE} --json")).exits(0).json();
@@ -137,7 +137,7 @@ fn changes(ran: &Ran) -> (BTreeSet<String>, BTreeSet<String>) {
 #[test]
 fn downloads_run_before_the_window_and_the_checks_and_the_snapshot_in_it() {
     let ran = in_window(&Kup::new(), &format!("run {UPGRADE} --sim 1+2@v1.33.4 --yes --json"), NIGHT);
-    let ran = ran.exits(0).says("the steps in it wait until then; starts now: downloads\n");
+    let ran = ran.exits(0).says("the steps inside it wait until then; starts now: downloads\n");
     let (before, inside) = changes(&ran);
     assert_eq!(Vec::from_iter(before), ["download images", "download packages"]);
     assert!(inside.contains("etcd snapshot") && inside.contains("kubeadm upgrade apply"), "{inside:?}");
@@ -159,8 +159,7 @@ fn each_upgrade_playbook_lets_only_its_downloads_start_before_the_window() {
         ("eks --set cluster=sim --set target=v1.34", "0+2@v1.33.4-eks", false),
         ("aks --set group=rg --set cluster=sim --set target=v1.34.2", "0+2@v1.33.4-aks", false),
     ] {
-        let end =
-            if downloads { "; starts now: downloads\n" } else { ": steps with changes wait until then\n" };
+        let end = if downloads { "; starts now: downloads\n" } else { ": all changes wait until then\n" };
         in_window(&Kup::new(), &format!("plan std/{playbook} --sim {shape}"), NIGHT).exits(0).says(end);
     }
 }
@@ -184,8 +183,8 @@ fn the_note_names_the_stages_that_do_not_wait_and_the_age_of_the_snapshot() {
          stage tell {{ run command \"date\" on=local }}\n"
     );
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 1+2@v1.33.4").exits(0);
-    plan.says("; starts now: backup, control_plane; does not wait either: tell\n")
-        .says("the etcd snapshot does not wait for the window, and is about 21h00m old");
+    plan.says("; starts now: backup, control_plane; also ignores the window: tell\n")
+        .says("the etcd snapshot does not wait for the window, and will be about 21h00m old");
 }
 
 #[test]
@@ -193,25 +192,28 @@ fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
     let kup = Kup::new();
     let line = format!("plan {UPGRADE} --sim 1+12@v1.33.4");
     let short = "Thu 22:00-22:06 UTC";
-    let plan =
-        in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:06 UTC\n");
-    let (_, option) = plan.stderr.split_once("it fits with `").expect("a batch");
+    let plan = in_window(&kup, &line, short)
+        .exits(0)
+        .says("preflight: does not fit the window: window Thu 22:00-22:06 UTC\n");
+    let (_, option) = plan.stderr.split_once("the run fits with `").expect("a batch");
     let (option, _) = option.split_once('`').unwrap();
     let other = in_window(&kup, &format!("{line} {option}"), short).exits(0);
     assert!(!other.stderr.contains("does not fit"), "{}", other.stderr);
     let plan = in_window(&kup, &format!("{line} --json"), "Thu 22:00-22:02 UTC").exits(0);
-    assert_eq!(plan.says("it needs a longer window").json()[0]["verdict"], "does_not_fit");
+    assert_eq!(plan.says("the run needs a longer window").json()[0]["verdict"], "does_not_fit");
     // The window is open now, but only for two more minutes.
     in_window(&kup, &line, "Wed 20:00-00:02 UTC")
         .exits(0)
-        .says("it fits if you start the run after that time");
+        .says("the run fits if you start it after that time");
 }
 
 #[test]
 fn work_that_fits_only_at_the_usual_pace_gets_a_warning() {
     let plan =
         |window| in_window(&Kup::new(), &format!("plan {UPGRADE} --sim 1+8@v1.33.4"), window).exits(0).stdout;
-    assert!(plan("Thu 22:00-22:10 UTC").contains("if steps or pods are slow, it closes"));
+    assert!(
+        plan("Thu 22:00-22:10 UTC").contains("may close before the changes finish if steps or pods are slow")
+    );
     assert!(!plan("Thu 22:00-23:00 UTC").contains("if steps or pods are slow"));
 }
 
@@ -237,6 +239,10 @@ fn wrong_values_of_the_window_and_its_neighbors_are_taught() {
     in_window(&kup, &line, "Thu 22:00-02:00 Europe/Berln").exits(2).says("did you mean `Europe/Berlin`?");
     let windows = format!("windows={NIGHT}");
     let ran = kup.run_args(&line.split(' ').chain(["--set", &windows]).collect::<Vec<&str>>());
-    ran.exits(2).says("Microsoft Windows").says(&format!("write `--set 'window={NIGHT}'`"));
-    kup.run(&format!("{line} --set failures=-1")).exits(2).says("`failures`: the number is negative");
+    ran.exits(2)
+        .says("is not the maintenance window (the old name of `windows_from`")
+        .says(&format!("use `--set 'window={NIGHT}'`"));
+    kup.run(&format!("{line} --set failures=-1"))
+        .exits(2)
+        .says("`failures`: the number must not be negative");
 }

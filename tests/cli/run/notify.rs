@@ -68,7 +68,7 @@ fn alerts_are_silent_while_a_node_is_out_of_service() {
 
 #[test]
 fn a_missing_silence_is_a_warning() {
-    const PROBLEM: &str = "the alerts of a are not silenced: Connection refused";
+    const PROBLEM: &str = "could not silence alerts for a: Connection refused";
     let host = format!("127.0.0.1:{CLOSED_PORT}");
     let Some(ran) = run(&kup("", &host)) else { return };
     assert_eq!(ran.exits(0).stderr.matches(PROBLEM).count(), 1);
@@ -80,7 +80,7 @@ fn a_simulated_run_checks_the_file_but_sends_nothing() {
     let kup = kup("authorization = { env = \"NO_SUCH_LOGIN\" }", &web.host());
     kup.run("run patch.kup --sim hosts:a --yes")
         .exits(0)
-        .says("the cluster is simulated, so kup silences no alerts");
+        .says("the cluster is simulated, so no alerts are silenced");
     assert!(web.came().is_empty());
     let kup = kup.with("wrong.toml", "[alertmanagers]\nurl = \"http://a\"\n");
     let ran = kup.run("run patch.kup --sim hosts:a --yes --notify wrong.toml").exits(2);
@@ -91,7 +91,7 @@ fn a_simulated_run_checks_the_file_but_sends_nothing() {
     );
     kup.run("run patch.kup --sim hosts:a --yes --notify none.toml")
         .exits(2)
-        .says("there is no file `none.toml`")
+        .says("file not found: `none.toml`")
         .says("add `--notify /dev/null`");
     let ran = kup.run("run patch.kup --sim hosts:a --yes --notify /dev/null").exits(0);
     assert!(!ran.stderr.contains("silences"), "{}", ran.stderr);

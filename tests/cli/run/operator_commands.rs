@@ -29,7 +29,9 @@ fn paused() -> Kup {
 fn a_failed_step_can_be_skipped_with_a_reason() {
     let kup = paused();
     kup.run_args(&["skip", "check-versions", "--why", " "]).exits(2).says("is empty");
-    kup.run_args(&["skip", "check-versions", "--why", "..."]).exits(2).says("`--why` is still the `...`");
+    kup.run_args(&["skip", "check-versions", "--why", "..."])
+        .exits(2)
+        .says("`--why` still contains the placeholder `...`");
     kup.run_args(&["skip", "chek-versions", "--why", "x"]).exits(2).says("has no step `chek-versions`");
     kup.run_args(&["skip", "cordon", "--why", "x"]).exits(2).says("fits 2 steps");
     kup.run_args(&["skip", "one/w1/cordon", "--why", "x"])
@@ -37,7 +39,9 @@ fn a_failed_step_can_be_skipped_with_a_reason() {
         .says("it is too late for `one/w1/cordon`")
         .says("kup status");
     kup.run_args(&["skip", "check-versions", "--why", "looked at by hand"]).exits(0).says("next: kup resume");
-    kup.run_args(&["skip", "check-versions", "--why", "again"]).exits(2).says("skipped before");
+    kup.run_args(&["skip", "check-versions", "--why", "again"])
+        .exits(2)
+        .says("already finished or been skipped");
     let ran = kup.run("resume --yes").exits(0);
     ran.prints("skipped").prints("looked at by hand");
     let name = run_id(&kup);
@@ -49,9 +53,9 @@ fn a_failed_step_can_be_skipped_with_a_reason() {
 fn a_failed_step_can_be_retried() {
     let kup = paused();
     kup.run("retry uncordon").exits(2).says("fits 2 steps");
-    kup.run("retry three/w1/uncordon").exits(2).says("was not tried yet").says("kup resume");
+    kup.run("retry three/w1/uncordon").exits(2).says("has not run yet").says("kup resume");
     let ran = kup.run_args(&["retry", "check-versions", "--why", "mended"]).exits(3);
-    ran.prints("retry check versions are=v1.99.0: asked by tester@").prints("mended").prints("attempt 2");
+    ran.prints("retry check versions are=v1.99.0: requested by tester@").prints("mended").prints("attempt 2");
 }
 
 #[test]
@@ -62,7 +66,7 @@ fn a_retry_cancels_an_earlier_skip() {
     }
     kup.run("status").exits(0).prints("to be skipped: three/w1/uncordon by tester@");
     let ran = kup.run("retry three/w1/uncordon").exits(0).says("next: kup resume ");
-    ran.says("`three/w1/uncordon` is not skipped any more");
+    ran.says("`three/w1/uncordon` will no longer be skipped");
     kup.run("retry check-versions").exits(3).prints("attempt 2");
     let status = kup.run("status").exits(0).stdout;
     assert!(!status.contains("to be skipped"), "{status}");
@@ -93,16 +97,16 @@ fn a_continued_run_reports_that_its_playbook_or_a_module_has_changed() {
 #[test]
 fn an_aborted_run_cannot_be_resumed_but_rolled_back() {
     let kup = paused();
-    kup.run_args(&["abort", "--why", "another way"]).exits(2).says("no terminal to ask on");
+    kup.run_args(&["abort", "--why", "another way"]).exits(2).says("cannot prompt without a terminal");
     let next = format!(
-        "a new run checks each step again and does the work that it finds; a rollback undoes the changes of this run\n\
+        "a new run checks every step again and does whatever is still needed; a rollback undoes this run's changes\n\
          next: kup run app.kup --sim run:{0}\nnext: kup rollback {0}\n",
         run_id(&kup)
     );
     kup.run_args(&["abort", "--why", "another way", "--yes"]).exits(0).says(&next);
     kup.run("status").exits(0).prints("state: failed").prints(&next);
     // These commands do not ask for `--yes` first.
-    kup.run("resume").exits(2).says("was ended for good").says("kup rollback");
+    kup.run("resume").exits(2).says("was aborted").says("kup rollback");
     kup.run_args(&["abort", "--why", "again"]).exits(2).says("was not changed");
     kup.run("rollback --yes").exits(0).says("rolled back");
     kup.run("status").exits(0).prints("state: rolled back");
@@ -137,11 +141,13 @@ fn a_command_without_an_id_never_changes_an_earlier_run() {
         ("takeover --yes", "takeover RUN"),
         ("abort --yes --why seen", "abort RUN --why seen"),
     ] {
-        let hint = format!("for an earlier one, give its ID: `kup {}`", of_earlier.replace("RUN", &name));
-        kup.run(command).exits(2).says("the last run has already ended: 2").says(&hint);
+        let hint = format!("for an earlier run, pass its ID: `kup {}`", of_earlier.replace("RUN", &name));
+        kup.run(command).exits(2).says("the latest run has already finished: 2").says(&hint);
     }
     kup.run(&format!("status {name}")).exits(0).prints("state: paused");
-    kup.run_args(&["abort", &name, "--yes", "--why", "not needed"]).exits(0).says("is over for good");
+    kup.run_args(&["abort", &name, "--yes", "--why", "not needed"])
+        .exits(0)
+        .says("was aborted and cannot be resumed");
 }
 
 #[test]
@@ -167,11 +173,11 @@ fn a_finished_run_cannot_be_continued() {
     kup.run(&format!("takeover {name} --yes")).exits(0).says("is done: there is nothing left to do");
     kup.run(&format!("resume {name} --yes")).exits(0).says("is done");
     kup.run(&format!("rollback {name} --yes")).exits(0);
-    kup.run(&format!("rollback {name} --yes")).exits(0).says("was rolled back already");
-    kup.run(&format!("resume {name} --yes")).exits(5).says("was rolled back: it cannot be resumed");
+    kup.run(&format!("rollback {name} --yes")).exits(0).says("is already rolled back");
+    kup.run(&format!("resume {name} --yes")).exits(5).says("was rolled back and cannot be resumed");
     let kup = paused();
     kup.run_args(&["abort", "--why", "enough", "--yes"]).exits(0);
-    kup.run("retry check-versions").exits(2).says("was ended for good").says("kup rollback");
+    kup.run("retry check-versions").exits(2).says("was aborted").says("kup rollback");
 }
 
 /// A playbook with a change that can be undone.
@@ -186,8 +192,8 @@ fn a_rollback_without_an_id_never_undoes_an_earlier_run() {
         .with("touch.kup", TOUCH)
         .with("look.kup", "use std/preflight\nplaybook \"Look\"\nstage one { check nodes ready }\n");
     let refused = || {
-        let ran = kup.run("rollback --yes").exits(2).says("the last run has nothing to undo: 2");
-        let ran = ran.says("an earlier one, give its ID: `kup runs` lists them");
+        let ran = kup.run("rollback --yes").exits(2).says("the latest run has nothing to roll back: 2");
+        let ran = ran.says("an earlier run, pass its ID; list runs with `kup runs`");
         assert!(!ran.stderr.contains("kup rollback"), "{}", ran.stderr);
     };
     kup.run("run look.kup --yes --sim 1+1@v1.33.4").exits(0);
@@ -231,14 +237,14 @@ fn a_run_can_continue_without_a_broken_worker() {
     kup.run("status").exits(0).prints(&format!("next: {next}"));
     kup.run("resume --yes --without cp2")
         .exits(2)
-        .says("cannot be left out")
+        .says("cannot be excluded")
         .says(&format!("gone=true --sim run:{name}`"));
     kup.run("resume --yes --without w22").exits(2).says("did you mean `w2`?");
     let ran = kup.run_args(&["resume", "--yes", "--without", "w2", "--why", "its disk is broken"]).exits(0);
     let ran =
-        ran.prints("w2 was left out by tester@").prints("its disk is broken").says(" done, except w2: ");
+        ran.prints("w2 was excluded by tester@").prints("its disk is broken").says(" done, except w2: ");
     ran.says(&format!("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w2 --sim run:{name}\n"));
-    kup.run("status").exits(0).prints("\nleft out: w2; after the repair, ").prints(" failed, left out: ");
+    kup.run("status").exits(0).prints("\nexcluded: w2; once repaired, ").prints(" failed, excluded: ");
     kup.run("status").exits(0).prints("  ! wait healthy cluster: DaemonSet kube-system/kube-proxy: ");
     kup.run("why w3").exits(0).prints("w3 is done");
 }
@@ -272,12 +278,12 @@ fn a_user_who_skips_the_upgrade_of_an_api_server_has_to_upgrade_it() {
     let step = "control_plane/cp2/kubeadm-upgrade-node";
     let skipped = kup.run_args(&["skip", step, "--why", "by hand"]).exits(0);
     skipped.says(
-        "`control_plane/cp2/install#2` and 3 more cannot start before the API server of cp2 is upgraded: \
+        "`control_plane/cp2/install#2` and 3 more cannot start before the API server on cp2 is upgraded: \
          upgrade it yourself first",
     );
     let ran = kup.run("resume --yes").exits(3);
     ran.prints(&format!(
-        "`{step}` was skipped: do its work on cp2 yourself (`kubeadm upgrade node`), then: kup resume"
+        "`{step}` was skipped: perform `kubeadm upgrade node` on cp2 manually, then run `kup resume`"
     ));
 }
 
@@ -394,35 +400,35 @@ fn every_command_to_a_running_run_is_in_its_journal_with_user_and_reason() {
         Told {
             order: &["pause", "--why", "lunch"],
             exits: 0,
-            says: "asked to pause",
+            says: "pause requested",
             run: 3,
             event: r#""type":"stopping","by":"BY","why":"lunch""#,
         },
         Told {
             order: &["rollback", "--yes", "--why", "the wrong cluster"],
             exits: 0,
-            says: "asked to roll back",
+            says: "rollback requested",
             run: 5,
             event: r#""type":"rollback_started","by":"BY","why":"the wrong cluster""#,
         },
         Told {
             order: &["abort", "--yes", "--why", "another way"],
             exits: 0,
-            says: "asked to end",
+            says: "abort requested",
             run: 6,
             event: r#""type":"run_aborted","by":"BY","why":"another way""#,
         },
         Told {
             order: &["retry", "one/run-command#2", "--why", "mended"],
             exits: 0,
-            says: "is tried again",
+            says: "will be retried",
             run: 3,
             event: r#""by":"BY","why":"mended""#,
         },
         Told {
             order: &["skip", "w600/run-command", "--why", "not this one"],
             exits: 0,
-            says: "is skipped when its turn comes",
+            says: "will be skipped",
             run: 3,
             event: r#""by":"BY","why":"not this one""#,
         },
@@ -437,7 +443,7 @@ fn every_command_to_a_running_run_is_in_its_journal_with_user_and_reason() {
         Told {
             order: &["resume", "--yes", "--why", "no reason"],
             exits: 7,
-            says: "another kup works on run",
+            says: "is in use by another kup process",
             run: 3,
             event: r#""type":"run_finished","outcome":"paused""#,
         },
@@ -502,6 +508,6 @@ fn resume_and_rollback_record_their_reason() {
     ran.prints("resumed by tester@").prints(": the mirror is back");
     kup.run("status").exits(0).prints("state: paused");
     let ran = kup.run_args(&["rollback", "--yes", "--why", "given up"]).exits(0);
-    ran.prints("rollback asked by tester@").prints(": given up");
+    ran.prints("rollback requested by tester@").prints(": given up");
     kup.run("status").exits(0).prints("rolled back by tester@").prints(": given up");
 }

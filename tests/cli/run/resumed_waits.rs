@@ -39,7 +39,7 @@ fn a_resumed_drain_repeats_what_blocks_it() {
         );
         let resumed = kup.run(&format!("resume --yes {options}")).exits(3);
         let line = said_at_once(&resumed.stdout, "w1 waits drain: ");
-        assert!(line.contains("waits for its finalizers") && line.ends_with("(last known reason)"), "{line}");
+        assert!(line.contains("it has finalizers") && line.ends_with("(last known reason)"), "{line}");
 
         // The line has no event, because the recorded events of released runs must not change.
         assert!(!journal(&run_dir(&kup)).contains("last known"));

@@ -77,7 +77,7 @@ fn begin_and_wait(kup: &Kup) -> (Child, BufReader<ChildStderr>) {
 /// Reads the messages of a process until it waits for a person.
 fn wait_for_message(messages: &mut impl BufRead) {
     let mut line = String::new();
-    while !line.contains("kup waits for a command") {
+    while !line.contains("waiting for a command") {
         line.clear();
         assert_ne!(messages.read_line(&mut line).unwrap(), 0, "kup ended and did not wait");
     }
@@ -104,7 +104,7 @@ fn a_key_begins_a_run_once_and_then_says_how_it_ended() {
     let kup = Kup::new().with("app.kup", GOOD);
     kup.run(RUN).exits(0);
     let name = run_id(&kup);
-    kup.run(RUN).exits(0).says(&format!("run {name} has already ended: done"));
+    kup.run(RUN).exits(0).says(&format!("run {name} has already finished: done"));
     kup.run("status dev-1").exits(0).prints(&format!("run {name}"));
     let other = |line: &str, difference: &str| {
         kup.run(line)
@@ -112,11 +112,14 @@ fn a_key_begins_a_run_once_and_then_says_how_it_ended() {
             .says(&format!("run {name} has the key `dev-1`, but {difference}"))
             .says("--key");
     };
-    other(&format!("{RUN} --set size=2"), "`size` was not given when it began, and is `2` now");
-    other(&format!("{RUN} --only w1"), "`--only` was not given when it began, and is `w1` now");
-    other(&RUN.replace("1+1", "1+2"), "`--sim` was `1+1@v1.33.4` when it began, and is `1+2@v1.33.4` now");
+    other(&format!("{RUN} --set size=2"), "`size` has changed from unset to `2` since it started");
+    other(&format!("{RUN} --only w1"), "`--only` has changed from unset to `w1` since it started");
+    other(
+        &RUN.replace("1+1", "1+2"),
+        "`--sim` has changed from `1+1@v1.33.4` to `1+2@v1.33.4` since it started",
+    );
     std::fs::write(kup.path("app.kup"), GOOD.replace("Look", "Look again")).unwrap();
-    other(RUN, "its playbook `app.kup` has changed since it began");
+    other(RUN, "its playbook `app.kup` has changed since it started");
     other("run std/node-reboot --yes --sim --key dev-1", "its playbook is `app.kup`, not `std/node-reboot`");
     assert_eq!(run_id(&kup), name, "there is only one run");
     kup.run(&RUN.replace("dev-1", "dev-2")).exits(0);
@@ -130,7 +133,7 @@ fn a_run_that_failed_keeps_its_exit_code() {
              stage b { check versions are=v1.99.0 }\n";
         let kup = Kup::new().with("app.kup", format!("{fails}on failure {{ {on_failure} }}\n"));
         kup.run(RUN).exits(code);
-        kup.run(RUN).exits(code).says("has already ended: failed");
+        kup.run(RUN).exits(code).says("has already finished: failed");
         run_id(&kup);
     }
 }
@@ -140,7 +143,7 @@ fn a_run_that_a_person_has_rolled_back_does_not_count_as_done() {
     let kup = Kup::new().with("app.kup", TOUCH);
     kup.run(RUN).exits(0);
     kup.run("rollback dev-1 --yes").exits(0);
-    kup.run(RUN).exits(5).says("has already ended: rolled back\n");
+    kup.run(RUN).exits(5).says("has already finished: rolled back\n");
     // kup was killed during the rollback, and the next process of the key continues it.
     let folder = run_dir(&kup);
     killed_after(&folder, journal(&folder).lines().position(|line| line.contains("undo_started")).unwrap());
@@ -176,7 +179,7 @@ fn the_proposed_commands_of_a_blocked_run_have_its_key() {
     ran.says(&format!("to accept disk-space@w3: kup {accepts} \"...\"\n"));
     kup.run(&format!("{accepts} later")).exits(0);
     // The first command then finds this run, and starts no other one.
-    kup.run(&run).exits(0).says(&format!("run {} has already ended: done", run_id(&kup)));
+    kup.run(&run).exits(0).says(&format!("run {} has already finished: done", run_id(&kup)));
 }
 
 #[test]
@@ -187,7 +190,7 @@ fn a_new_run_with_a_new_text_is_proposed_without_the_old_key() {
     let kup = kup.with("app.kup", text.replace("echo done", "echo over"));
     let resumed = kup.run("resume dev-1 --yes").exits(3);
     resumed.says("start a new run instead: `kup run app.kup --sim run:");
-    kup.run(RUN).exits(2).says("its playbook `app.kup` has changed since it began");
+    kup.run(RUN).exits(2).says("its playbook `app.kup` has changed since it started");
 }
 
 #[test]
@@ -196,7 +199,7 @@ fn other_hosts_need_another_key() {
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let run = format!("run app.kup --yes --key web {OPTIONS}");
     kup.run(&run).exits(0);
-    kup.run(&run).exits(0).says("has already ended: done");
+    kup.run(&run).exits(0).says("has already finished: done");
     std::fs::write(kup.path("hosts.toml"), "[[host]]\nname = \"b\"\n").unwrap();
     kup.run(&run).exits(2).says("but `--hosts` was `a file with the hash ");
 }
@@ -205,10 +208,10 @@ fn other_hosts_need_another_key() {
 fn an_invalid_key_is_refused() {
     let kup = Kup::new().with("app.kup", GOOD);
     for key in ["Dev", "a/b", "..", "-a", "a_b"] {
-        kup.run(&format!("run app.kup --yes --sim --key={key}")).exits(2).says("cannot be a key");
+        kup.run(&format!("run app.kup --yes --sim --key={key}")).exits(2).says("is not a valid key");
     }
     kup.run("run app.kup --yes --sim --stay").exits(2).says("--key");
-    kup.run("run app.kup --yes --sim --journal fleet").exits(2).says("`--journal` needs a key");
+    kup.run("run app.kup --yes --sim --journal fleet").exits(2).says("`--journal` requires `--key`");
 }
 
 #[test]
@@ -216,12 +219,12 @@ fn a_process_that_stays_continues_when_a_person_answers() {
     let kup = Kup::new().with("app.kup", ASKS);
     let child = kup.begin(&format!("{RUN} --stay"));
     wait_for_pause(&kup, 1);
-    kup.run(RUN).exits(7).says("another kup works on the key `dev-1`").says("kup status dev-1");
-    kup.run("pause dev-1").exits(2).says("the run is paused already");
+    kup.run(RUN).exits(7).says("the key `dev-1` is in use by another kup process").says("kup status dev-1");
+    kup.run("pause dev-1").exits(2).says("the run is already paused");
     kup.run("status dev-1").exits(0).prints("next: kup approve");
     kup.run_args(&["approve", "dev-1", "--why", "it is"]).exits(0).says("approved");
     wait_for_pause(&kup, 2);
-    kup.run("resume dev-1 --yes").exits(0).says("the process that waits for this run continues it");
+    kup.run("resume dev-1 --yes").exits(0).says("the waiting kup process will continue the run");
     wait_for_pause(&kup, 3);
     kup.run_args(&["skip", "check-versions", "dev-1", "--why", "seen"]).exits(0);
     kup.run("resume dev-1 --yes").exits(0);
@@ -244,7 +247,7 @@ fn a_process_also_stays_if_the_run_has_stopped_during_checks() {
     let child = kup.begin("run app.kup --yes --sim shape.toml --key dev-1 --stay");
     wait_for_pause(&kup, 1);
     kup.run_args(&["abort", "dev-1", "--why", "enough", "--yes"]).exits(0);
-    kup.ended(child).exits(6).says("kup waits for a command");
+    kup.ended(child).exits(6).says("waiting for a command");
 }
 
 #[test]
@@ -274,7 +277,7 @@ fn a_run_stays_paused_if_a_pause_follows_an_approval() {
     let kup = Kup::new().with("app.kup", TOUCHES_AND_ASKS);
     let (child, mut messages) = begin_and_wait(&kup);
     assert!(send(&kup, APPROVE).contains(r#""error":null"#));
-    assert!(send(&kup, PAUSE).contains("the run is paused already"));
+    assert!(send(&kup, PAUSE).contains("the run is already paused"));
     wait_for_message(&mut messages);
     // The approval is valid.
     kup.run("status dev-1").exits(0).prints("state: paused").prints("next: kup resume");
@@ -355,16 +358,16 @@ async fn a_run_in_secrets_continues_on_any_machine() {
     let secrets = RunSecrets::new(cluster.client(), "default", "dev-1");
     secrets.leave_answer(r#"[{"do":"abort","by":"ann","why":"late"}]"#).await.unwrap();
     first.run(&run).exits(0).says("it is too late for this decision");
-    first.run(&run).exits(0).says(&format!("run {name} has already ended: done"));
+    first.run(&run).exits(0).says(&format!("run {name} has already finished: done"));
     person.run("status dev-1 --journal default").exits(0).prints("state: done");
     // Each machine keeps the logs of its own part, also after it has fetched the run again.
     second.run(&run).exits(0);
     second.run("logs dev-1 --journal default").exits(0).prints("  | done").says("only the part of the run");
     person.run("logs dev-1 --journal default").exits(2).says("logs are not stored in Secrets");
     person.run("watch dev-1 --journal default").exits(2).says("does not work with `--journal`");
-    person.run("status dev-9 --journal default").exits(2).says("no run with the key `dev-9`");
+    person.run("status dev-9 --journal default").exits(2).says("no run with key `dev-9`");
     for command in ["status", "resume --yes", "rollback --yes"] {
-        first.run(&format!("{command} --journal default")).exits(2).says("kup needs the name of the run");
+        first.run(&format!("{command} --journal default")).exits(2).says("requires a run name");
     }
     first.run(RUN).exits(2).says("`--journal` was `default`");
     let blocked = "run std/kubeadm-minor --set target=v1.34.2 --sim 1+3@v1.33.4 --fault F14@w3 --yes";
@@ -399,6 +402,6 @@ async fn a_decision_that_is_lost_because_the_run_pauses_is_reported() {
     let lost = person.ended(child).exits(2).says("it has no effect now");
     lost.says("if it has just paused, repeat the command");
     let again = person.run("approve dev-1 --journal default").exits(0);
-    again.says("the next `kup run --key` carries this out");
+    again.says("the next `kup run --key` will apply this request");
     assert!(secrets.has_answer().await.unwrap());
 }

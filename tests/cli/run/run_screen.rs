@@ -44,7 +44,7 @@ fn the_upgrade_of_the_readme_leaves_at_most_40_rows() {
         assert!(screen.contains(&format!("✓ {node:<9}  v1.36.8 → v1.37.")), "{screen}");
     }
     assert!(
-        screen.contains("\n\nUpgraded 3+5@v1.36.8 to v1.37.") && screen.contains("The API always answered."),
+        screen.contains("\n\nUpgraded 3+5@v1.36.8 to v1.37.") && screen.contains("The API stayed up."),
         "{screen}"
     );
     let all = terminal.scrolled();
@@ -67,13 +67,13 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
                      hint: remove the flag from /var/lib/kubelet/kubeadm-flags.env,
                            /etc/default/kubelet or /etc/sysconfig/kubelet
 
-        Paused after TIME. 2 of 4 nodes have v1.37.3.
+        Paused after TIME. 2 of 4 nodes are at v1.37.3.
         cordoned by this run: w2
         in the simulator, `kup runs repair w2` does the repair
         No application lacks pods now. The API did not answer for TIME, at most TIME at a
         time. All times are simulated. `kup logs w2` shows the full output.
 
-          after you have repaired w2  kup resume
+          after repairing w2  kup resume
           continue without w2         kup resume --without w2
           undo the changes of w2      kup rollback --node w2
         exit 3
@@ -115,7 +115,7 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
     for piece in [
         "restart kubelet failed",
         "the same on app",
-        "41 of 43 nodes have v1.37.3.",
+        "41 of 43 nodes are at v1.37.3.",
         "kup resume --without app",
     ] {
         assert!(screen.contains(piece), "no `{piece}` in:\n{screen}");
@@ -140,7 +140,7 @@ fn a_narrow_terminal_without_colors_and_utf8_gets_whole_words_in_ascii() {
     let rows = rows_from(&terminal, "+ preflight");
     assert!(rows.is_ascii() && rows.contains("+ w1         v1.36.8 -> v1.37.3"), "{rows}");
     assert!(rows.contains("x w3         drain failed, undone"), "{rows}");
-    assert!(rows.contains("applications lack pods") && rows.contains("after you have repaired w2"), "{rows}");
+    assert!(rows.contains("workloads are degraded") && rows.contains("after repairing w2"), "{rows}");
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
 }
 
@@ -163,7 +163,7 @@ stage ask {
         "✓ w1         read command \"uname -r\": 6.1 ",
         "✓ w2         write file /etc/mark",
         "needs approval: Keep it?",
-        "say yes, and continue  kup approve\n",
+        "approve and continue  kup approve\n",
         "↩ w1         rolled back",
         "↩ w2         rolled back",
         "\nRolled back the run on 1+2@v1.36.8.\n",
@@ -190,9 +190,12 @@ fn verbose_shows_each_step_and_the_details_of_the_result() {
     let Some(terminal) = Terminal::open(&kup, (100, 24), line) else { return };
     terminal.shows("exit 0");
     let all = terminal.scrolled();
-    for piece in
-        ["  ✓ cp1          install kubeadm version=v1.37.3", "\nharm:\n", "\njournal: ", "\nUpgraded "]
-    {
+    for piece in [
+        "  ✓ cp1          install kubeadm version=v1.37.3",
+        "\navailability:\n",
+        "\njournal: ",
+        "\nUpgraded ",
+    ] {
         assert!(all.contains(piece), "no `{piece}` in:\n{all}");
     }
 }
@@ -202,7 +205,7 @@ fn a_log_has_a_wait_without_a_cause_only_after_a_while() {
     let kup = Kup::new();
     let ran = kup.run(&SMALL[4..]).exits(0).says("Upgraded 1+3@v1.36.8 to v1.37.3 in ");
     let ran = ran.prints(" cp1 waits kubeadm upgrade apply to=v1.37.3: ").prints(" <- PDB shop/db ");
-    let short = " w1 waits wait healthy: node w1 looks healthy; is it stable?";
+    let short = " w1 waits wait healthy: node w1 looks healthy; confirming that it is stable";
     assert!(!ran.stdout.contains(short), "{}", ran.stdout);
     assert!(ran.stdout.lines().map(|line| line.split(' ').next()).is_sorted(), "{}", ran.stdout);
 

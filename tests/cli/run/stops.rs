@@ -67,9 +67,10 @@ fn a_rollback_survives_a_kill() {
         let child = begin(&kup, RUN);
         kup.run("rollback --yes --why errors").exits(0);
         kill(&kup, child);
-        let status = kup.run("status").exits(0).prints("the run is to be rolled back, asked by tester@");
+        let status =
+            kup.run("status").exits(0).prints("the run has a pending rollback, requested by tester@");
         assert!(!status.prints("next: kup rollback ").stdout.contains("next: kup resume"));
-        kup.run("retry run-command#2").exits(2).says(" is to be rolled back, asked by tester@");
+        kup.run("retry run-command#2").exits(2).says(" has a pending rollback, requested by tester@");
         kup.run(next).exits(code).says(" rolled back in ");
         assert!(!kup.path("first").exists() && !kup.path("last").exists());
     }
@@ -128,7 +129,7 @@ fn a_repeated_command_without_a_key_continues_after_a_signal() {
     kup.ended(child).exits(3);
     go(&kup);
 
-    kup.run(WITHOUT_KEY).exits(0).says("so kup continues it");
+    kup.run(WITHOUT_KEY).exits(0).says("so kup will continue it");
 }
 
 #[test]
@@ -152,7 +153,7 @@ fn a_person_can_pause_a_run_with_a_key_between_two_processes() {
     terminate(&child);
     kup.ended(child).exits(3);
     go(&kup);
-    kup.run("pause --why errors").exits(0).says("until a person continues it");
+    kup.run("pause --why errors").exits(0).says("until you resume it");
     kup.run("pause").exits(2).says("there is nothing to pause");
     kup.run(RUN).exits(3).says(": errors");
     assert!(!kup.path("last").exists());

@@ -194,7 +194,7 @@ fn a_server_that_does_not_answer_costs_a_run_one_line() {
     let lines: Vec<&str> = ran.stderr.lines().filter(|line| line.contains("OpenTelemetry")).collect();
     let [line] = lines[..] else { panic!("{}", ran.stderr) };
     let server = endpoint.trim_start_matches("http://");
-    let expected = format!("spans and the last metrics were not sent to {server}: Connection refused");
+    let expected = format!("spans and the final metrics were not sent to {server}: Connection refused");
     assert!(line.contains(&expected), "{line}");
     let kup = kup.env("OTEL_SDK_DISABLED", "true");
     let ran = kup.run("run app.kup --sim 1+1@v1.33.4 --yes").exits(3);
