@@ -120,7 +120,7 @@ fn the_run_finds_out_which_node_comes_last() {
                 expect paused \"cannot determine the order\"\n  expect no run command ran\n}\n";
     let kup = Kup::new().with("book.kup", book);
     kup.run("test book.kup").exits(0).says("2 passed");
-    kup.run("plan book.kup --sim hosts:db1,db2").prints("asks `leads` before each lane");
+    kup.run("plan book.kup --sim hosts:db1,db2").prints("asks `leads` before each node");
 }
 
 #[test]
