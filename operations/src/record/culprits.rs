@@ -354,6 +354,7 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
 
 /// Returns the warning about lost control plane nodes and hosts of etcd, with the way out.
 fn warning(saved: &RunRecord) -> Option<String> {
+    const NO_DOWNGRADE: &str = "replacing a control plane node rules out a control plane downgrade";
     let lost = &saved.summary().lost_servers;
     let first = lost.first()?;
     let names = lost.join(", ");
@@ -364,10 +365,12 @@ fn warning(saved: &RunRecord) -> Option<String> {
     let danger = if has_others { ", so do not restart another control plane node" } else { "" };
     let way_out = match replaceable_server(saved) {
         Some(node) => {
-            format!("if {node} is gone for good, replace it with std/node-replace and start a new run")
+            format!(
+                "if {node} is gone for good, replace it with std/node-replace and start a new run; {NO_DOWNGRADE}"
+            )
         }
         None if has_others && has_quorum(saved) => {
-            "if a machine is gone for good, replace it and start a new run".to_string()
+            format!("if a machine is gone for good, replace it and start a new run; {NO_DOWNGRADE}")
         }
         None => "if that is impossible, restore etcd (see `kup doc maintain`)".to_string(),
     };

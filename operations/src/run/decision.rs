@@ -136,8 +136,9 @@ pub fn must_be_excludable(saved: &RunRecord, node: &str) -> Result<()> {
     if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
         return Ok(());
     }
-    let hint =
-        format!("to replace a broken node: `kup run std/node-replace --set old={node} --set gone=true`");
+    let hint = format!(
+        "to replace a broken node, which rules out a control plane downgrade: `kup run std/node-replace --set old={node} --set gone=true`"
+    );
     let error = Error::usage(format!("`{node}` cannot be excluded: the other nodes depend on it"));
     Err(error.hint(saved.options.complete_hint(&hint)))
 }
