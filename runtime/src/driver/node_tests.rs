@@ -40,8 +40,8 @@ impl Executor {
         let Some(node) = tests.untested_node(step) else { return Ok(()) };
 
         let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);
-        let tested = if is_group { format!("a node of {node}") } else { node.to_string() };
-        let reason = Reason::from(format!("kup tests {tested} before its first change"));
+        let tested = if is_group { format!("a node in {node}") } else { node.to_string() };
+        let reason = Reason::from(format!("the baseline node test on {tested}"));
         self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
         let result = tests.test_before(cx, node).await;
         self.send(Input::Waiting(step, attempt, Reason::default()));
