@@ -38,7 +38,7 @@ mod tests {
         assert_eq!(of("~/snapshots"), Ok(home.join("snapshots")));
         assert_eq!(of("~"), Ok(home));
         assert_eq!(of("a~b"), Ok(PathBuf::from("/books/a~b")));
-        assert!(of("$HOME/x").unwrap_err().contains("does not read variables"));
-        assert!(of("~bob/x").unwrap_err().contains("write the whole path"));
+        assert!(of("$HOME/x").unwrap_err().contains("does not expand shell variables"));
+        assert!(of("~bob/x").unwrap_err().contains("use the full path"));
     }
 }

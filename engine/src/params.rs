@@ -402,10 +402,10 @@ mod tests {
         let program = program(&[("target", Type::Version, None), ("limit", Type::Number, None)]);
         let errors = resolve(&program, &[("tarjet", "v1.34.2"), ("limit", "many")]).expect_err("mistakes");
         assert_eq!(errors.len(), 3);
-        assert_eq!(errors[0], "there is no parameter `tarjet`; did you mean `target`?");
+        assert_eq!(errors[0], "unknown parameter `tarjet`; did you mean `target`?");
         assert_eq!(
             errors[1],
-            "`target` has no value; it is a version: what target is for; for example `--set target=v1.34.2`"
+            "missing value for `target` (version): what target is for; for example `--set target=v1.34.2`"
         );
         assert!(errors[2].starts_with("`limit`: "), "{}", errors[2]);
         assert!(errors[2].ends_with("for example `--set limit=3`"), "{}", errors[2]);
@@ -421,7 +421,7 @@ mod tests {
         let errors = resolve(&program, &[("registry.host", "a")]).expect_err("mistakes");
         assert_eq!(
             errors[0],
-            "there is no parameter `registry.host`; set the whole record: `--set 'registry={ ... }'`, or `[registry]` in a `--values` file"
+            "unknown parameter `registry.host`; set the whole record: `--set 'registry={ ... }'`, or `[registry]` in a `--values` file"
         );
         assert!(
             errors[1].ends_with("for example `--set 'registry={ host: \"some text\", keys: \"./path\" }'`"),
@@ -467,16 +467,16 @@ mod tests {
         };
         assert_eq!(
             bad(Origin::Environment("KUP_PARAM_limit".into())),
-            "`limit` ($KUP_PARAM_limit): expected a number, found `many`; write for example `3`; for example `KUP_PARAM_limit=3`"
+            "`limit` ($KUP_PARAM_limit): expected a number, found `many`; try a value such as `3`; for example `KUP_PARAM_limit=3`"
         );
-        assert!(bad(Origin::Values("values.toml".into())).ends_with("look at `limit` in values.toml"));
+        assert!(bad(Origin::Values("values.toml".into())).ends_with("check `limit` in values.toml"));
     }
 
     #[test]
     fn a_name_that_is_near_nothing_is_shown_all_there_is() {
         let program = program(&[("target", Type::Optional(Box::new(Type::Version)), None)]);
         let errors = resolve(&program, &[("frobnicate", "1")]).expect_err("a mistake");
-        assert_eq!(errors, ["there is no parameter `frobnicate`; the playbook has target"]);
+        assert_eq!(errors, ["unknown parameter `frobnicate`; available parameters: target"]);
         assert_eq!(resolve(&program, &[]), Ok(vec![Value::None]));
     }
 
@@ -485,7 +485,7 @@ mod tests {
         let set = Expr { kind: ExprKind::Set(Set::Etcd), ty: Type::Nodes, span: SPAN };
         let program = program(&[("node", Type::Node, Some(ExprKind::Call(Func::First, vec![set])))]);
         let errors = resolve(&program, &[]).expect_err("no etcd");
-        assert!(errors[0].starts_with("the default of `node` has no value here: "), "{}", errors[0]);
+        assert!(errors[0].starts_with("cannot evaluate the default for `node`: "), "{}", errors[0]);
     }
 
     #[test]
@@ -508,7 +508,7 @@ mod tests {
             assert_eq!(
                 errors,
                 [
-                    "the default of `v` has no value here: the node has no known `apiserver`; give one with `--set v=VALUE`"
+                    "cannot evaluate the default for `v`: the node's `apiserver` is unknown; set it with `--set v=VALUE`"
                 ]
             );
         }

@@ -155,7 +155,7 @@ mod tests {
             path("v1.34.2", "v1.34.2", "v1.34.1"),
             "v1.34.2 to v1.34.1 is a downgrade, which Kubernetes does not support"
         );
-        assert!(path("v1.36.1", "v1.36.1", "v1.38.0").starts_with("kup knows no release of v1.37"));
+        assert!(path("v1.36.1", "v1.36.1", "v1.38.0").starts_with("kup knows no v1.37 release"));
         assert_eq!(path("v1.36.1", "v1.36.1", "v1.37.0"), "v1.37.0 with kubelets", "the target is named");
     }
 }

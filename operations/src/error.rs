@@ -165,6 +165,6 @@ mod tests {
         let refused = SecretsError::Unavailable { name: "kup/a".into(), reason: "denied\nhint: x".into() };
         let error = Error::from(JournalError::from(refused));
         assert_eq!(error.message, "cannot use the Secret `kup/a` for the journal: denied\nhint: x");
-        assert_eq!(error.hints, ["repeat the command when this works: it continues the run"]);
+        assert_eq!(error.hints, ["fix this, then repeat the command to continue the run"]);
     }
 }

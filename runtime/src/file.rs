@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(text(b"a: 1\nb: \xfc\n".to_vec()), Err("line 2 is not UTF-8".to_string()));
         assert_eq!(text(wide("a", u16::to_le_bytes)), Err("line 1 contains a NUL byte".to_string()));
         let torn = marked([0xff, 0xfe], [wide("a\n", u16::to_le_bytes), vec![0]].concat());
-        assert!(text(torn).unwrap_err().contains("is not UTF-16"));
+        assert!(text(torn).unwrap_err().contains("is not valid UTF-16"));
         let half = marked([0xff, 0xfe], wide("a\n", u16::to_le_bytes).into_iter().chain([0, 0xd8]).collect());
         assert_eq!(text(half), Err("line 2 is not valid UTF-16, despite the byte order mark".to_string()));
     }

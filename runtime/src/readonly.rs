@@ -172,7 +172,9 @@ mod tests {
         assert_eq!(asked.len(), 3, "{asked:?}");
 
         let error = nodes.patch("w1", &PatchParams::default(), &patch).await.unwrap_err();
-        assert!(matches!(&error, kube::Error::Api(s) if s.code == 403 && s.message.contains("only reading")));
+        assert!(
+            matches!(&error, kube::Error::Api(s) if s.code == 403 && s.message.contains("read-only mode"))
+        );
         assert!(pods.evict("db-1", &EvictParams::default()).await.is_err());
         assert!(pods.delete("db-1", &DeleteParams::default()).await.is_err());
         assert!(pods.create(&PostParams::default(), &Pod::default()).await.is_err());

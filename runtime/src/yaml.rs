@@ -364,7 +364,7 @@ mod tests {
     #[test]
     fn a_mistake_has_its_position_and_its_cause() {
         for (text, piece) in [
-            ("a: 1\nb: [\n", "it is not YAML at line 2, column 4"),
+            ("a: 1\nb: [\n", "invalid YAML at line 2, column 4"),
             ("a: \"b\nc: 1\nd: 2\n", "at line 2"),
             ("a: \"b\nc: 1\n---\nd\"\n", "at line 2"),
             ("a:\n\tb: 1\n", "not with tabs"),

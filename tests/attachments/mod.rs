@@ -114,7 +114,7 @@ impl<'u> Trial<'u> {
                     continue;
                 }
                 // The plan says so if a later line replaces this one everywhere.
-                let says = format!("{} is replaced by", line.trim_start_matches("set "));
+                let says = format!("{} is overridden by", line.trim_start_matches("set "));
                 if plan.attachments[index].replaced.iter().any(|sentence| sentence.starts_with(&says)) {
                     continue;
                 }

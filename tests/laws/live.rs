@@ -91,7 +91,7 @@ fn a_failed_worker_counts_against_the_batch() {
         shape: "3+4@v1.33.4",
         changes: |world| power_off(&mut lock(world), "w4"),
         repairs: |world| reboot(world, "w4"),
-        reason: "w4 is not ready, and `batch` allows 1 out of service (law budget); repair w4, then: kup resume",
+        reason: "w4 is NotReady, and `batch` allows only 1 out of service (safety rule budget); repair w4 and run `kup resume`",
     };
     let changed = sim::runtime().block_on(case.test());
     assert!(changed.is_empty(), "{changed:?}");
@@ -104,7 +104,7 @@ fn a_worker_that_fails_before_its_own_turn_is_not_drained() {
         shape: "3+4@v1.33.4",
         changes: |world| power_off(&mut lock(world), "w1"),
         repairs: |world| reboot(world, "w1"),
-        reason: "so it cannot stop its pods <- cannot reach w1: ssh: connect to host w1 port 22: Connection timed out",
+        reason: "so its pods cannot terminate <- cannot reach w1: ssh: connect to host w1 port 22: Connection timed out",
     };
     let changed = sim::runtime().block_on(case.test());
     assert!(changed.is_empty(), "{changed:?}");
@@ -118,7 +118,7 @@ fn a_failed_control_plane_node_keeps_the_others_in_service() {
         shape: "3+2@v1.33.4",
         changes: |world| power_off(&mut lock(world), "cp3"),
         repairs: |world| reboot(world, "cp3"),
-        reason: "cp3 is not ready (law one-control-plane-at-a-time); repair cp3, then: kup resume",
+        reason: "cp3 is not ready (safety rule one-control-plane-at-a-time); repair cp3, then run `kup resume`",
     };
     let changed = sim::runtime().block_on(case.test());
     assert!(changed.is_empty(), "{changed:?}");
@@ -131,7 +131,7 @@ fn an_api_server_that_another_tool_takes_back_keeps_the_kubelets_old() {
         shape: OLD_WORKERS,
         changes: |world| replace_server(world, "cp2", "v1.33.4"),
         repairs: |world| replace_server(world, "cp2", "v1.34.2"),
-        reason: "but the API server of cp2 runs v1.33 (law control-plane-first)",
+        reason: "but the API server on cp2 runs v1.33 (safety rule control-plane-first)",
     };
     // The first `install` is that of kubeadm, and the second one that of the kubelet.
     let changed = sim::runtime().block_on(case.test());
@@ -165,8 +165,8 @@ fn another_kup_drains_no_worker_while_the_one_of_the_lost_kup_is_down() {
         world.ports.clock.sleep(SEEN).await;
         assert_eq!(world.resume(&store, &ann(), again()).await, Outcome::Paused);
         assert_eq!(world.changed(&store), before);
-        let reason = "`workers/w1/drain` cannot start: w2 is not ready, and `batch` allows 1 out of service (law budget); \
-            repair w2, then: kup resume; or leave it out: kup resume --without w2";
+        let reason = "`workers/w1/drain` cannot start: w2 is NotReady, and `batch` allows only 1 out of service (safety rule budget); \
+            repair w2 and run `kup resume`, or exclude it with `kup resume --without w2`";
         assert_eq!(pauses(&world, &store), [reason]);
         reboot(&world.cluster.world, "w2");
         world.ports.clock.sleep(SEEN).await;
@@ -184,14 +184,14 @@ fn an_own_command_on_a_server_waits_for_the_other_ones() {
             shape: "3+1@v1.33.4",
             changes: |world| power_off(&mut lock(world), "cp3"),
             repairs: |world| reboot(world, "cp3"),
-            reason: "cp3 is not ready (law one-control-plane-at-a-time); repair cp3, then: kup resume",
+            reason: "cp3 is not ready (safety rule one-control-plane-at-a-time); repair cp3, then run `kup resume`",
         },
         Case {
             stage: "stage s { each node in etcd { run command \"true\" } }",
             shape: EXTERNAL,
             changes: |world| power_off(&mut lock(world), "e3"),
             repairs: |world| reboot(world, "e3"),
-            reason: "the etcd of e3 is not ready (law one-control-plane-at-a-time)",
+            reason: "etcd on e3 is not ready (safety rule one-control-plane-at-a-time)",
         },
     ];
     for case in cases {
@@ -233,7 +233,7 @@ fn an_undo_block_waits_for_the_other_control_plane_nodes() {
             Event::UndoFailed { failure, .. } => Some(failure.message),
             _ => None,
         });
-        let reason = "the undo cannot start: cp3 is not ready (law one-control-plane-at-a-time)";
+        let reason = "the undo cannot start: cp3 is not ready (safety rule one-control-plane-at-a-time)";
         assert_eq!(failure.as_deref(), Some(reason));
         reboot(&world.cluster.world, "cp3");
         world.ports.clock.sleep(SEEN).await;

@@ -75,17 +75,16 @@ const REBOOT: [&str; 4] = ["drain", "reboot always=true", "wait healthy", "uncor
 
 #[test]
 fn no_control_plane_node_reboots_while_the_pod_of_a_stopped_member_looks_ready() {
-    let reason =
-        "the etcd of cp3 is not ready (law one-control-plane-at-a-time) <- no etcd runs on cp3; repair cp3";
+    let reason = "etcd on cp3 is not ready (safety rule one-control-plane-at-a-time) <- etcd is not running on cp3; repair cp3";
     run(STACKED, "F67@cp3", "cp2", &REBOOT).pauses_before_any_change(reason);
-    run(EXTERNAL, "F67@e3", "cp2", &REBOOT).pauses_before_any_change("the etcd of e3 is not ready");
-    run("3+2@v1.33.13+k3s1", "F67@cp3", "cp2", &REBOOT).pauses_before_any_change("of cp3 is not ready");
+    run(EXTERNAL, "F67@e3", "cp2", &REBOOT).pauses_before_any_change("etcd on e3 is not ready");
+    run("3+2@v1.33.13+k3s1", "F67@cp3", "cp2", &REBOOT).pauses_before_any_change("on cp3 is not ready");
 }
 
 #[test]
 fn a_local_command_for_a_control_plane_node_waits_for_a_stopped_member() {
     run(STACKED, "F67@cp3", "cp2", &["run command \"power-cycle ${node}\" on=local"])
-        .pauses_before_any_change("the etcd of cp3 is not ready");
+        .pauses_before_any_change("etcd on cp3 is not ready");
 }
 
 #[test]
@@ -93,17 +92,17 @@ fn wait_healthy_does_not_believe_the_pod_of_a_stopped_member() {
     for scope in ["control_plane", "cluster", "node node=\"cp3\""] {
         let wait = format!("wait healthy {scope} {{ timeout 20s }}");
         let ran = run(STACKED, "F67@cp3", "cp2", &["package repository minor=v1.34 node=\"cp3\"", &wait]);
-        assert!(ran.reason.contains("the etcd of cp3 is not ready"), "{scope}: {}", ran.reason);
+        assert!(ran.reason.contains("etcd on cp3 is not ready"), "{scope}: {}", ran.reason);
     }
 }
 
 #[test]
 fn no_node_is_drained_while_another_one_without_power_looks_ready() {
     run(STACKED, "F68@cp3", "cp2", &REBOOT)
-        .pauses_before_any_change("cp3 is not ready (law one-control-plane");
+        .pauses_before_any_change("cp3 is not ready (safety rule one-control-plane");
     let both = "w1\", \"w2";
     run("3+3@v1.33.4", "F68@w2", both, &REBOOT)
-        .pauses_before_any_change("w2 is not ready, and `batch` allows 1");
+        .pauses_before_any_change("w2 is NotReady, and `batch` allows only 1");
 }
 
 #[test]
@@ -116,7 +115,7 @@ fn a_wait_for_an_application_does_not_believe_the_pods_of_a_node_without_power()
     for (soak, wait) in waits {
         let ran = run(STACKED, "F68@w2", "w1", &["run command \"true\" on=local", soak, wait]);
         assert!(
-            ran.reason.contains("only looks Ready <- node w2 still looks Ready"),
+            ran.reason.contains("has a stale Ready status <- node w2 still shows Ready"),
             "{wait}: {}",
             ran.reason
         );

@@ -202,7 +202,7 @@ impl Operator {
         self.commands += 1;
         self.story.push(format!("$ {}  # exit code {}\n{}", choice.command, ran.code, ran.stderr));
 
-        for sign in ["broken law", "does not succeed again", "a bug in kup"] {
+        for sign in ["safety rule violated", "failed on replay", "a bug in kup", "internal error: "] {
             if ran.stderr.contains(sign) {
                 return Err(format!("kup says `{sign}`"));
             }
@@ -225,7 +225,7 @@ impl Operator {
             // The same command continues an open run, unless a person has paused it.
             "run" => self.new_run(&choice.command).or_else(|| {
                 let is_continued = |run: &&String| {
-                    let signs = ["is still open, so kup continues it", "is paused: "];
+                    let signs = ["is still open, so kup will continue it", "is paused: "];
                     signs.iter().any(|sign| ran.stderr.contains(&format!("run {run} {sign}")))
                 };
                 self.runs.iter().find(is_continued).filter(|_| !is_blocked).cloned()
@@ -234,7 +234,7 @@ impl Operator {
         };
         // `kup skip` only records a decision, and a crash leaves no screen.
         let screen = match &run {
-            Some(run) if verb == "skip" || ran.stderr.contains("has crashed") => {
+            Some(run) if verb == "skip" || ran.stderr.contains("running kup crashed") => {
                 Screen::of_status(&self.kup, run)
             }
             _ => Screen::after(&self.kup, ran, run),

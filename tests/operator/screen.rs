@@ -85,7 +85,7 @@ impl Screen {
         let mut lines = Vec::new();
         let mut is_harm = false;
         for line in self.text[start.unwrap_or(0)..].lines() {
-            is_harm = line == "harm:" || (is_harm && line.starts_with(' '));
+            is_harm = line == "availability:" || (is_harm && line.starts_with(' '));
             let is_command = line.starts_with("next: ") || line.starts_with("to accept ");
             let has_name = line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == node);
             if has_name && !is_harm && !is_command {
@@ -97,12 +97,12 @@ impl Screen {
 
     /// Returns whether a hint sends the operator to the servers. Without the API, a new run cannot know their names.
     pub(super) fn names_the_servers(&self) -> bool {
-        self.text.contains("look at its members") || self.text.contains("look at the control plane nodes")
+        self.text.contains("check its members") || self.text.contains("check the control plane nodes")
     }
 
     /// Returns whether a pod waits for room, which the operator cannot give.
     pub(super) fn lacks_room(&self) -> bool {
-        self.text.contains("no node fits")
+        self.text.contains("no node fits") || self.text.contains("fit on no node")
     }
 
     /// Returns whether a drain or a budget spares a StatefulSet whose other pod is on a dead node. Only the repair of that node replaces it.
@@ -111,7 +111,7 @@ impl Screen {
         let mut lines = self.text.lines();
         let is_spared =
             |line: &str| line.contains("waiting for StatefulSet") || line.contains("<- PDB shop/db");
-        lines.any(|line| is_drain(line) && is_spared(line)) && self.text.contains(", which does not answer")
+        lines.any(|line| is_drain(line) && is_spared(line)) && self.text.contains(" (unreachable)")
     }
 
     /// Returns the kind of this stop, for the counts.
@@ -125,7 +125,7 @@ impl Screen {
         if self.status["overtaken_by"].is_string() {
             return "overtaken".to_string();
         }
-        let state = if self.text.contains(" for good") { "aborted" } else { self.state() };
+        let state = if self.text.contains("aborted") { "aborted" } else { self.state() };
         match self.culprits().first() {
             Some((kind, _)) if state != "aborted" => format!("{state} by a {kind}"),
             Some(_) | None => state.to_string(),

@@ -151,7 +151,7 @@ fn the_next_command_finds_the_cluster_that_each_fault_has_left() {
 /// Returns the ID of the run that a command has worked on. Fails if kup could not rebuild the cluster.
 #[track_caller]
 fn id(ran: &Ran) -> String {
-    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("failed on replay"), "{}", ran.stderr);
     let path = ran.stderr.lines().find_map(|line| line.strip_prefix("journal: ")).expect(&ran.stderr);
     path.rsplit('/').next().unwrap().to_string()
 }
@@ -162,7 +162,7 @@ fn a_broken_kubelet_stays_broken_until_it_is_repaired() {
         let kup = Kup::new();
         let run = id(&kup.run(&format!("{UPGRADE} --sim {shape}@v1.33.4 --fault F23@w2")).exits(3));
         let validate = format!("plan std/preflight --set target=v1.34.2 --sim run:{run}");
-        kup.run(&validate).exits(4).says("w2 is not Ready");
+        kup.run(&validate).exits(4).says("w2 is NotReady");
         id(&kup.run(&format!("resume {run} --yes")).exits(3));
 
         kup.run("runs repair w9").exits(2).says("the cluster has no node `w9`");
@@ -194,10 +194,10 @@ fn a_drain_that_a_resumed_run_has_repeated_stays() {
     let kup = Kup::new().with("drain.kup", drain).with("uncordon.kup", uncordon);
     let run = id(&kup.run("run drain.kup --sim 1+2@v1.33.4 --yes").exits(3));
     kup.run(&format!("run uncordon.kup --sim run:{run} --yes")).exits(0);
-    id(&kup.run(&format!("approve {run}")).exits(3).prints("w1 is not drained any more"));
+    id(&kup.run(&format!("approve {run}")).exits(3).prints("w1 is no longer drained"));
 
     kup.run(&format!("plan std/preflight --set target=v1.34.2 --steps --sim run:{run}"))
-        .prints("cordoned already: w1");
+        .prints("already cordoned: w1");
 }
 
 #[test]

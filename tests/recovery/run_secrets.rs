@@ -207,7 +207,7 @@ fn a_run_has_one_living_process() {
         let report: Report = Arc::new(move |text: &str| heard.lock().unwrap().push(text.to_string()));
         let error = line.run().claim("two", "", report).await.err().unwrap();
         assert!(matches!(&error, SecretsError::Busy { writer, .. } if writer == "one"), "{error}");
-        assert_eq!(said.lock().unwrap().concat(), "waiting until `one` no longer works on this run");
+        assert_eq!(said.lock().unwrap().concat(), "waiting for `one` to release this run");
         // Records that only inform are written together with the next sign of life.
         writer.append(&recorded.lines[1]);
         wait(20).await;
@@ -282,11 +282,14 @@ fn an_answer_is_taken_once() {
         assert_eq!(line.run().take_answer().await.unwrap(), None);
         person.run().leave_answer("yes").await.unwrap();
         let error = person.run().leave_answer("no").await.unwrap_err().to_string();
-        assert!(error.contains("an earlier answer still waits"), "{error}");
+        assert!(error.contains("an earlier response is still pending"), "{error}");
         assert!(person.run().has_answer().await.unwrap());
         line.set(MAY_NOT_DELETE);
         let error = line.run().take_answer().await.unwrap_err().to_string();
-        assert!(error.contains("default/kup-dev-1.answer") && error.contains("grant this right"), "{error}");
+        assert!(
+            error.contains("default/kup-dev-1.answer") && error.contains("grant this permission"),
+            "{error}"
+        );
         line.set(WORKS);
         assert_eq!(line.run().take_answer().await.unwrap().as_deref(), Some("yes"));
         assert!(!person.run().has_answer().await.unwrap());
@@ -311,6 +314,6 @@ fn a_missing_namespace_or_a_damaged_secret_is_reported() {
             });
         }
         let error = line.run().read().await.err().unwrap().to_string();
-        assert!(error.starts_with("the Secret `default/kup-dev-1` is damaged"), "{error}");
+        assert!(error.starts_with("the Secret `default/kup-dev-1` is corrupt"), "{error}");
     });
 }

@@ -58,7 +58,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("control_plane/cp1/kubeadm-upgrade-apply")],
         faults: &[
-            ("F23@w1", 0, FaultResult::Pauses("does not know one of its flags")),
+            ("F23@w1", 0, FaultResult::Pauses("was started with an unknown flag")),
             ("F10@cp2", 1, FaultResult::Succeeds),
             ("F16@cp1", 1, FaultResult::Pauses("cp3 is not ready")),
             ("F37@w1", 2, FaultResult::Succeeds),
@@ -98,7 +98,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F41@win1", 0, FaultResult::Succeeds),
             ("F40@win1", 1, FaultResult::Succeeds),
-            ("F23@win1", 2, FaultResult::Pauses("does not stay up")),
+            ("F23@win1", 2, FaultResult::Pauses("keeps crashing")),
         ],
     },
     Rehearsal {
@@ -108,7 +108,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/rke2-restart")],
         faults: &[
-            ("F23@w1", 0, FaultResult::Pauses("does not know one of its flags")),
+            ("F23@w1", 0, FaultResult::Pauses("was started with an unknown flag")),
             ("F40@cp1", 1, FaultResult::Succeeds),
             ("F56@cp1", 2, FaultResult::Pauses("cannot reach cp1")),
         ],
@@ -238,9 +238,9 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
-            ("F23@w1", 0, FaultResult::Pauses("does not know one of its flags")),
+            ("F23@w1", 0, FaultResult::Pauses("was started with an unknown flag")),
             ("F40@cp1", 1, FaultResult::Succeeds),
-            ("F13@cp1", 2, FaultResult::Pauses("does not stay up")),
+            ("F13@cp1", 2, FaultResult::Pauses("keeps crashing")),
         ],
     },
     Rehearsal {
@@ -250,7 +250,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/k3s-restart")],
         faults: &[
-            ("F23@w1", 0, FaultResult::Pauses("does not know one of its flags")),
+            ("F23@w1", 0, FaultResult::Pauses("was started with an unknown flag")),
             ("F40@cp1", 1, FaultResult::Succeeds),
             ("F56@cp1", 2, FaultResult::Pauses("cannot reach cp1")),
         ],
@@ -317,7 +317,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
             ("F40@w1", 0, FaultResult::Succeeds),
             ("F26@w1", 1, FaultResult::Pauses("allows 0 pods to be unavailable")),
             // The kubelet does not start after its restart.
-            ("F53@w1", 0, FaultResult::Pauses("the kubelet of w1 does not stay up")),
+            ("F53@w1", 0, FaultResult::Pauses("kubelet on w1 is crash-looping")),
         ],
     },
     Rehearsal {
@@ -417,7 +417,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         rollback: [Rollback::Nodes("w"), Rollback::Nodes("w")],
         faults: &[
             ("F40@w1", 0, FaultResult::Succeeds),
-            ("F23@w1", 1, FaultResult::Pauses("does not know one of its flags")),
+            ("F23@w1", 1, FaultResult::Pauses("was started with an unknown flag")),
             ("F44@gpu1", 2, FaultResult::Pauses("offers 0 of 4 GPUs")),
         ],
     },
@@ -440,8 +440,8 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
         faults: &[
-            ("F33@cp1", 0, FaultResult::Pauses("is gone since v1.34")),
-            ("F03@w1", 1, FaultResult::Pauses("there is no package repository at this address")),
+            ("F33@cp1", 0, FaultResult::Pauses("is removed in v1.34")),
+            ("F03@w1", 1, FaultResult::Pauses("there is no package repository at this URL")),
             ("F53@w1", 2, FaultResult::Pauses("swap is on")),
         ],
     },

@@ -262,7 +262,7 @@ fn conditions_that_depend_on_one_another_are_compared() {
 fn a_ready_node_is_drained_before_it_is_deleted() {
     let mut cluster = cluster(OLD, OLD);
     let stage = "stage s {\n  delete node first(workers)\n}";
-    assert_eq!(fixes(&cluster, stage), ["drain-first: write `drain` before this step"]);
+    assert_eq!(fixes(&cluster, stage), ["drain-first: add `drain` before this step"]);
     cluster.nodes["w1"].ready = false;
     assert_eq!(fixes(&cluster, stage), [""; 0]);
 }
@@ -282,7 +282,7 @@ fn a_control_plane_node_is_out_of_service_until_its_static_pods_start() {
         let start = each("control_plane", &["start static pods etcd"]).replace("stage s", "stage t");
         format!("{}\n{start}", each("control_plane", steps))
     };
-    let fix = "start the static pods of cp1 before this step, in the same `each`";
+    let fix = "start the static pods on cp1 before this step, in the same `each`";
     let found = fixes(&cluster, &stages(&["stop static pods etcd"]));
     assert_eq!(found, [format!("one-control-plane-at-a-time: {fix}")]);
     assert_eq!(fixes(&cluster, &stages(&["stop static pods etcd", "start static pods etcd"])), [""; 0]);
@@ -313,10 +313,10 @@ fn a_fix_fits_the_steps_that_the_playbook_has() {
     let first = |cluster: &Inventory, stages: &str| fixes(cluster, stages).swap_remove(0);
     let sometimes =
         each("workers", &["let a = read command \"a\"", "when a == \"1\" { drain }", reboot, "uncordon"]);
-    let fix = "`drain` is in a `when`, so it may not run; write this step into the same `when`";
+    let fix = "`drain` is in a `when`, so it may not run; move this step into the same `when`";
     assert_eq!(first(&old, &sometimes), format!("drain-first: {fix}"));
     let outside = each("control_plane", &["drain", reboot]);
-    let fix = "uncordon cp1 before this step, in the same `each` in which it is drained";
+    let fix = "uncordon cp1 before this step, in the `each` that drains it";
     assert_eq!(first(&old, &outside), format!("one-control-plane-at-a-time: {fix}"));
     let lane = each("workers", &["reboot drained always=true"]);
     let beside = format!("{lane}\n{}", lane.replace("stage s", "stage t after nothing"));
@@ -324,18 +324,15 @@ fn a_fix_fits_the_steps_that_the_playbook_has() {
         "stage nothing {{ run command \"a\" on=local }}\n{}",
         beside.replace("stage s", "stage s after nothing")
     );
-    let fix = "let one of the two blocks wait for the other, for example with `after` between their stages";
+    let fix = "make one block wait for the other, for example with `after` between their stages";
     let at_once = beside.replace("in workers", "in workers batch=100%");
     assert_eq!(first(&old, &at_once), format!("drain-first: {fix}"));
     let task = "\ntask swap (node: node = here)\n  needs drained(node)\n{\n  run command \"a b=1\"\n  run command \"c\"\n}";
     let found = fixes(&old, &format!("{}{task}", each("workers", &["swap"])));
-    assert_eq!(
-        found,
-        ["drain-first: write `drain` before `swap`, and `uncordon` after the last step of the node"]
-    );
+    assert_eq!(found, ["drain-first: add `drain` before `swap`, and `uncordon` after the node's last step"]);
     let kubelets = each("control_plane", &["downgrade kubelet to=v1.33.4"]);
     let servers = each("control_plane", &["restore static pods to=v1.33.4"]).replace("stage s", "stage t");
-    let proxy = "to go back to an older version, change kube-proxy before the API servers: `set kube-proxy version to=...`";
+    let proxy = "in a downgrade, change kube-proxy before the API servers: `set kube-proxy version to=...`";
     let found = fixes(&cluster(NEW, OLD), &format!("{kubelets}\n{servers}"));
     assert!(found.contains(&format!("no-skew: {proxy}")), "{found:?}");
 }

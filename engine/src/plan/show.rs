@@ -548,8 +548,8 @@ mod tests {
         let probes = probes(&plan, |_| false);
         expect_work(&mut plan, &probes);
         let legend = legend(&plan);
-        assert!(legend.starts_with("marks: `+` changes something; `?` runs, "), "{legend}");
-        assert!(legend.contains("; `=` is done already") && !legend.contains("`~`"), "{legend}");
+        assert!(legend.starts_with("legend: `+` makes a change; `?` is evaluated "), "{legend}");
+        assert!(legend.contains("; `=` is already done") && !legend.contains("`~`"), "{legend}");
     }
 
     #[test]

@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(read(&["swap@w1,w2", "swap@w1"], &["a"]).unwrap(), ["swap@w1: a", "swap@w2: a"]);
         assert!(read(&["swap@w1"], &[]).unwrap_err().starts_with("`--accept` needs a reason"));
         assert!(read(&["swap@w1"], &[" "]).unwrap_err().starts_with("`--why` is empty"));
-        assert!(read(&["swap@w1"], &["..."]).unwrap_err().starts_with("`--why` is still the"));
+        assert!(read(&["swap@w1"], &["..."]).unwrap_err().starts_with("`--why` still contains the"));
         assert_eq!(read(&["swap@w1"], &["再起動"]).unwrap(), ["swap@w1: 再起動"]);
         assert!(read(&["swap@w1"], &["a", "b"]).unwrap_err().contains("2 reasons"));
     }
@@ -171,11 +171,11 @@ mod tests {
     fn a_name_that_does_not_exist_is_an_error_with_the_nearest_ones() {
         assert_eq!(
             read(&["disk-spce@w1"], &["a"]).unwrap_err(),
-            "no check has a finding `disk-spce`; did you mean `disk-space`?"
+            "unknown finding `disk-spce`; did you mean `disk-space`?"
         );
         assert!(read(&["disk@w1"], &["a"]).unwrap_err().contains("`disk-space`, or `disk-inodes`"));
         assert!(read(&["swap"], &["a"]).unwrap_err().contains("--accept swap@NODE"));
-        assert!(read(&["etcd-unknown@w1"], &["a"]).unwrap_err().contains("has no place"));
+        assert!(read(&["etcd-unknown@w1"], &["a"]).unwrap_err().contains("applies to the whole cluster"));
         assert!(read(&["version-skew"], &["a"]).unwrap_err().contains("cannot be accepted"));
     }
 }

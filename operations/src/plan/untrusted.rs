@@ -110,7 +110,7 @@ mod tests {
             "param token: secret = command(\"b\")\nstage s { run command \"a\" on=local stdin=token }",
             "stage s { run command \"a\" on=local stdin=command(\"b\") }",
         ] {
-            assert!(refused(text, "a=b").is_some_and(|why| why.contains("of this secret")), "{text}");
+            assert!(refused(text, "a=b").is_some_and(|why| why.contains("this secret's command")), "{text}");
         }
         let text = "param token: secret = env(\"T\")\nstage s { run command \"a\" on=local stdin=token }";
         assert!(refused(text, " token =command(b)").is_some_and(|why| why.contains("`token`")));

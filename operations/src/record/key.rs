@@ -202,10 +202,10 @@ mod tests {
         let changed = "its playbook `up.kup` has changed since it started";
         assert_eq!(before("up.kup", "b2", "v1.34.2", "w1"), differs(changed));
         assert_eq!(before("std/x", "", "v1.34.2", "w1"), differs("its playbook is `std/x`, not `up.kup`"));
-        let target = "`target` was `v1.34.1` when it began, and is `v1.34.2` now";
+        let target = "`target` has changed from `v1.34.1` to `v1.34.2` since it started";
         assert_eq!(before("up.kup", "a1", "v1.34.1", "w1"), differs(target));
         let none = KeyedRequest { options: BTreeMap::new(), ..now.clone() };
-        let without = "`--without` was not given when it began, and is `w1` now";
+        let without = "`--without` has changed from unset to `w1` since it started";
         assert_eq!(now.difference(&none), differs(without));
         let one = KeyedRequest { playbook: "std/a".into(), ..KeyedRequest::default() };
         let other = KeyedRequest::default();

@@ -168,6 +168,10 @@ mod tests {
         assert_eq!(kind("v1.33.4+k3s1", &["v1.33.4+k3s1", "v1.32.1+k3s2"]), Ok(ClusterKind::K3s));
         let mixed = kind("v1.33.4+k3s1", &["v1.33.4+k3s1", "v1.33.4"]).unwrap_err();
         assert!(mixed.contains("different distributions"), "{mixed}");
-        assert!(kind("v1.33.4+k0s", &["v1.33.4+k0s"]).unwrap_err().ends_with("distribution of v1.33.4+k0s"));
+        assert!(
+            kind("v1.33.4+k0s", &["v1.33.4+k0s"])
+                .unwrap_err()
+                .ends_with("distribution in version v1.33.4+k0s")
+        );
     }
 }

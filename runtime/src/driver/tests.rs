@@ -382,7 +382,7 @@ async fn after_an_uncordon_no_step_is_undone_without_a_drain() {
 async fn a_panic_is_the_failure_of_its_step() {
     let (outcome, told) = Bench::new(&["bug"], true, pause()).whole().await;
     assert_eq!(outcome, Outcome::Paused);
-    assert!(told.iter().any(|l| l.contains("a bug in kup: index out of bounds") && l.contains("final")));
+    assert!(told.iter().any(|l| l.contains("internal error: index out of bounds") && l.contains("final")));
 }
 
 /// An announcer that records its calls among those of the actions, and then panics.

@@ -425,11 +425,11 @@ fn a_foreign_or_broken_file_is_refused_with_its_place() {
     let message = |bytes: &[u8]| read(bytes).unwrap_err().to_string();
     assert!(message(b"").contains("byte 0: the file is empty"));
     assert!(message(b"\x7fELF\xff\xfe\n\x00").contains("byte 0: the file is not text"));
-    assert!(message(b"hello\n").contains("not the header"));
+    assert!(message(b"hello\n").contains("not a journal header"));
     let text = String::from_utf8(bytes.clone()).unwrap();
     assert!(message(text.replacen("\"v\":1", "\"v\":2", 1).as_bytes()).contains("version 2"));
     let other = Records::read(&bytes, &Keys::new(&plan()), "d2").unwrap_err().to_string();
-    assert!(other.contains("a journal of another run"), "{other}");
+    assert!(other.contains("the journal belongs to another run"), "{other}");
     let lines: Vec<&str> = text.lines().collect();
     let without = [&lines[..4], &lines[5..]].concat().join("\n") + "\n";
     assert!(message(without.as_bytes()).contains("records follow"));
@@ -664,7 +664,7 @@ fn an_expression_that_waits_is_read_as_it_was_written() {
         StoredPlan::from_json(&stored.to_json().unwrap())
     };
     assert_eq!(read(1).unwrap().plan.steps[0].later["is"], waits_for(1));
-    assert!(read(2).unwrap_err().to_string().contains("that it does not have"));
+    assert!(read(2).unwrap_err().to_string().contains("that does not exist"));
 }
 
 /// kup 0.1.0 wrote these runs. Later versions must write the same bytes.

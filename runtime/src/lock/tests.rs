@@ -143,9 +143,9 @@ async fn a_second_run_is_told_who_holds_the_lock() {
     let error = ask(&cluster, "two", 0).await.err().unwrap();
     assert_eq!(
         error.to_string(),
-        "`one@one (ann)` holds the lock of this cluster since 2027-01-15T08:00:00Z; if it has crashed, its lease \
-         expires in 50 s\nhint: check it with `kup status` on that host, wait until it ends, then run again\nhint: if its \
-         host is lost, `kup takeover RUN` continues it here after the lease has expired"
+        "the cluster has been locked by `one@one (ann)` since 2027-01-15T08:00:00Z; if it has crashed, its lease \
+         expires in 50 s\nhint: check that run with `kup status` on its host, and try again when it finishes\nhint: if its \
+         host is gone, continue the run here with `kup takeover RUN` once the lease expires"
     );
     lock.release().await;
     assert_eq!(cluster.spec()["holderIdentity"], "");

@@ -106,6 +106,6 @@ mod tests {
         assert_eq!(read(Secret::Env("KUP_NO_SUCH_SECRET".into())).await, Err(no.into()));
         assert_eq!(read(Secret::Command("true".into())).await, Err("the output of `true` is empty".into()));
         let failed = read(Secret::Command("echo hunter2; exit 3".into())).await.unwrap_err();
-        assert_eq!(failed, "`echo hunter2; exit 3` ended with exit status: 3");
+        assert_eq!(failed, "`echo hunter2; exit 3` failed with exit status: 3");
     }
 }

@@ -95,7 +95,7 @@ fn a_mistake_is_told_with_its_line() {
         "wait(\"x\", \"soon\")",
         &[],
         expect![[
-            r#"Broken("`soon` is not a duration; write for example `wait(\"for what\", \"30s\")` in line 1")"#
+            r#"Broken("`soon` is not a duration; for example, use `wait(\"reason\", \"30s\")` at line 1")"#
         ]],
     );
 }
@@ -163,7 +163,7 @@ fn a_script_that_would_ask_a_person_is_told_what_does() {
         "let yes = ask(\"is it well?\"); yes",
         &[],
         expect![[
-            r#"Broken("a script cannot ask a person: write `approve \"question\"` at the step or the scope that waits for it in line 1")"#
+            r#"Broken("scripts cannot prompt for input; add `approve \"question\"` to the step or block that needs approval at line 1")"#
         ]],
     );
 }

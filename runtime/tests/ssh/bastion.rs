@@ -88,7 +88,7 @@ async fn the_connection_to_a_bastion_is_opened_again_and_survives_a_node_that_is
     let ask = async |node: &str| shells.on(node).run(&Command::read(["true"])).await;
     assert!(ask("w1").await.unwrap().ok());
     let down = ask("w99").await;
-    assert_eq!(reason(&down), "the bastion does not connect to it");
+    assert_eq!(reason(&down), "the bastion cannot connect to it");
     assert!(hint(&down).contains("`ssh -F "), "{down:?}");
     assert!(ask("w2").await.unwrap().ok());
     bastion.cut();
@@ -107,7 +107,7 @@ async fn a_bastion_that_refuses_a_key_is_asked_once_for_all_nodes_behind_it() {
     let refused =
         answers.iter().filter(|answer| reason(answer).contains("Permission denied (publickey")).count();
     let others =
-        answers.iter().filter(|answer| reason(answer).starts_with("not tried: the same bastion")).count();
+        answers.iter().filter(|answer| reason(answer).starts_with("not attempted: the same bastion")).count();
     assert_eq!((refused, others), (1, 29), "{answers:?}");
 
     // sshd writes this line after the client has ended.
@@ -160,7 +160,7 @@ async fn retries_after_a_proxy_command_that_fails_silently_are_reported() {
         answer = shell.run(&command) => panic!("no warning before {answer:?}"),
         warning = warnings.recv() => warning.unwrap(),
     };
-    assert!(warning.contains("to w1 closes before the login, and kup retries for 30 s"), "{warning}");
+    assert!(warning.contains("to w1 was closed before authentication; retrying for 30 s"), "{warning}");
 }
 
 /// Returns the advice for an error.

@@ -65,10 +65,10 @@ mod tests {
         assert!(with(&format!("{pool}{}", join("w1"))).is_ok());
         for (wrong, why) in [
             (join("cp2"), "`kubeadm join`"),
-            (join("10.example.com"), "`10.example.com` cannot join: name its `pool`"),
-            ("[[leave]]\nnode = \"w9\"\n".to_string(), "there is no node `w9`"),
-            ("[[answer]]\nline = \"date\"\nnode = \"w9\"\n".to_string(), "there is no node `w9`"),
-            (pool.replace("[[leave]]\nnode = \"w1\"\n", &join("w1")), "does not leave before"),
+            (join("10.example.com"), "`10.example.com` cannot join: set its `pool`"),
+            ("[[leave]]\nnode = \"w9\"\n".to_string(), "unknown node `w9`"),
+            ("[[answer]]\nline = \"date\"\nnode = \"w9\"\n".to_string(), "unknown node `w9`"),
+            (pool.replace("[[leave]]\nnode = \"w1\"\n", &join("w1")), "does not leave first"),
         ] {
             let error = with(&wrong).unwrap_err().to_string();
             assert!(error.contains(why), "{wrong}: {error}");

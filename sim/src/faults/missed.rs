@@ -44,8 +44,8 @@ mod tests {
     #[test]
     fn a_fault_is_missed_until_it_occurs() {
         on_cluster(&["F41@w1", "F26@w1", "F12@cp1", "F12@w1"], |s| async move {
-            let reboot = "fault F41@w1 did not occur (the node reboots during its kubeadm step or its operating \
-                          system upgrade; once)";
+            let reboot = "fault F41@w1 did not occur (the node reboots during its kubeadm step or OS \
+                          upgrade (once))";
             let never = "fault F12@w1 did not occur: w1 is not a control plane node";
             assert_eq!(s.cluster.missed_faults(), [reboot, never]);
             s.configure();
@@ -78,7 +78,7 @@ mod tests {
     fn f42_kup_can_crash_at_the_first_change_of_the_node() {
         on_cluster(&["F42@w1"], |s| async move {
             s.cluster.on_crash(|| {});
-            let random = "fault F42@w1 did not occur: this seed chose no change of w1; with seed 0, kup crashes \
+            let random = "fault F42@w1 did not occur: this seed picked none of the changes on w1; with seed 0, kup crashes \
                           at the first one";
             assert_eq!(s.cluster.missed_faults(), [random]);
             s.cluster.crash_at_first_change();

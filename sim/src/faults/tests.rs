@@ -28,14 +28,14 @@ fn a_fault_is_read_in_any_case() {
     assert_eq!(Fault::parse("F26@w1"), Ok(fault.clone()));
     assert_eq!(Fault::parse("f26@w1"), Ok(fault.clone()));
     assert_eq!(fault.to_string(), "F26@w1");
-    assert!(Fault::parse("F26").unwrap_err().contains("write it like `F26@w1`"));
+    assert!(Fault::parse("F26").unwrap_err().contains("expected a value like `F26@w1`"));
 }
 
 #[test]
 fn some_faults_need_a_cluster() {
     let check = |code: &str| Fault::parse(&format!("{code}@db1")).unwrap().check_host();
     assert_eq!(check("F56"), Ok(()));
-    let why = "F26 needs a cluster; hosts without one can have F02, F14, F39, F40, F41, F56";
+    let why = "F26 needs a cluster; hosts without one support F02, F14, F39, F40, F41, F56";
     assert_eq!(check("F26"), Err(why.to_string()));
 }
 

@@ -545,7 +545,7 @@ mod tests {
         };
         // The observer has read the versions of all nodes at its start.
         let observer = observed(&[|world| replace_server(world, "cp2", "v1.37.0")]);
-        has(&observer, "no-skew: kube-proxy v1.33 on w1 uses an API server v1.37");
+        has(&observer, "no-skew: kube-proxy v1.33 on w1 uses an API server on v1.37");
         let new = |world: &mut World| {
             let is_proxy = |name: &String| name.starts_with("kube-proxy");
             let name = world.store.pods_on("w1").map(|p| object::name(p).to_string()).find(is_proxy).unwrap();
@@ -553,7 +553,7 @@ mod tests {
                 pod["spec"]["containers"][0]["image"] = json!("registry.k8s.io/kube-proxy:v1.34.2");
             });
         };
-        has(&observed(&[new]), "no-skew: kube-proxy v1.34 on w1 uses an API server v1.33");
+        has(&observed(&[new]), "no-skew: kube-proxy v1.34 on w1 uses an API server on v1.33");
     }
 
     #[test]
@@ -634,7 +634,7 @@ mod tests {
             let pods = ["db-0", "db-1"];
             pods.into_iter().for_each(|name| crate::world::deletion::delete_pod(world, "shop", name));
         }]);
-        let expected = "budget: db needs 2 healthy pods and has 1";
+        let expected = "budget: PDB db needs 2 healthy pods, but has 1";
         assert!(observer.broken()[0].starts_with(expected), "{:?}", observer.broken());
     }
 

@@ -536,7 +536,7 @@ mod tests {
             let error = Shape::from_toml(&shape).unwrap_err().to_string();
             assert_eq!(
                 error,
-                format!("`{name}` cannot be the name of a pool: write lowercase letters, digits and `-`")
+                format!("`{name}` is not a valid pool name: use lowercase letters, digits and `-`")
             );
         }
         let twice = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"cp\"\ncount = 1\n";
@@ -555,9 +555,9 @@ mod tests {
         assert_eq!(shape.etcd_hosts(), ["e1", "e2", "e3"]);
         assert_eq!(shape.external_etcd().unwrap().packages, PackageManager::Dnf);
         for (wrong, why) in [
-            ("\"external\"", "`etcd` is \"stacked\", \"service\", or a table"),
-            ("{ hosts = 0 }", "needs a host"),
-            ("{ hosts = 1, version = \"v3.5\" }", "not a version of etcd"),
+            ("\"external\"", "`etcd` must be \"stacked\", \"service\", or a table"),
+            ("{ hosts = 0 }", "needs at least one host"),
+            ("{ hosts = 1, version = \"v3.5\" }", "not a valid etcd version"),
         ] {
             let error = with(wrong).unwrap_err().to_string();
             assert!(error.contains(why), "{wrong}: {error}");
@@ -573,14 +573,14 @@ mod tests {
         let file = "hosts = [\"pg1\"]\npackages = \"dnf\"\n";
         assert_eq!(Shape::from_toml(file).unwrap().packages, PackageManager::Dnf);
         for (wrong, why) in [
-            ("hosts:", "cannot be the name of a host"),
-            ("hosts:a,local", "cannot be the name of a host"),
+            ("hosts:", "is not a valid host name"),
+            ("hosts:a,local", "is not a valid host name"),
             ("hosts:a,b,a", "two hosts are named `a`"),
         ] {
             assert!(Shape::parse(wrong).unwrap_err().to_string().contains(why), "{wrong}");
         }
         let both = Shape::from_toml(&format!("{file}control_plane = 1\n")).unwrap_err().to_string();
-        assert!(both.contains("only `packages` and `answer`"), "{both}");
+        assert!(both.contains("only be combined with `packages` and `answer`"), "{both}");
         assert!(Shape::from_toml("control_plane = 1\n").unwrap_err().to_string().contains("needs a version"));
     }
 }

@@ -7,19 +7,19 @@ use crate::support::Kup;
 #[test]
 fn a_missing_file_is_reported_with_a_similar_name() {
     let kup = Kup::new().with_main_job();
-    kup.run("check upp.kup").exits(2).says("there is no file `upp.kup`").says("did you mean `up.kup`?");
-    kup.run("check nowhere/up.kup").exits(2).says("there is no folder `nowhere` either");
+    kup.run("check upp.kup").exits(2).says("file not found: `upp.kup`").says("did you mean `up.kup`?");
+    kup.run("check nowhere/up.kup").exits(2).says("the directory `nowhere` does not exist either");
 }
 
 #[test]
 fn a_folder_is_not_a_playbook() {
-    Kup::new().with("sub/a.kup", "").run("check sub").exits(2).says("`sub` is a folder");
+    Kup::new().with("sub/a.kup", "").run("check sub").exits(2).says("`sub` is a directory");
 }
 
 #[test]
 fn an_empty_file_is_reported_with_a_hint() {
     let kup = Kup::new().with("a.kup", "").with("b.kup", "\n  \n");
-    kup.run("check a.kup").exits(2).says("`a.kup` is empty").says("begin with `playbook");
+    kup.run("check a.kup").exits(2).says("`a.kup` is empty").says("start with `playbook");
     kup.run("check b.kup").exits(2).says("`b.kup` is empty");
 }
 
@@ -40,14 +40,14 @@ fn lines_can_end_with_a_carriage_return() {
 fn a_very_large_file_is_refused_without_reading_it() {
     let kup = Kup::new();
     File::create(kup.path("big.kup")).unwrap().set_len(100 << 20).unwrap();
-    kup.run("check big.kup").exits(2).says("`big.kup` is 100 MiB; a playbook has at most 16 MiB");
+    kup.run("check big.kup").exits(2).says("`big.kup` is 100 MiB; the limit for a playbook is 16 MiB");
 }
 
 #[test]
 fn all_files_are_checked_even_if_the_first_one_fails() {
     let kup = Kup::new().with_main_job().with("a.kup", "");
     let ran = kup.run("check a.kup missing.kup up.kup").exits(2);
-    let ran = ran.says("`a.kup` is empty").says("there is no file `missing.kup`");
+    let ran = ran.says("`a.kup` is empty").says("file not found: `missing.kup`");
     ran.prints("up.kup: ok");
 }
 

@@ -41,7 +41,7 @@ fn a_release_candidate_is_refused_unless_it_is_allowed() {
     let candidate = "--set target=v1.34.0-rc.1 --set candidates=allow";
     let ran = Kup::new().with_main_job().run(&format!("run up.kup --sim --yes {candidate}")).exits(4);
     assert!(
-        !ran.says("no packages of v1.34.0-rc.1").says("core:/prerelease:").stderr.contains("pre-release")
+        !ran.says("no packages for v1.34.0-rc.1").says("core:/prerelease:").stderr.contains("pre-release")
     );
 }
 
@@ -51,7 +51,7 @@ fn unknown_and_missing_parameters_are_refused() {
     kup.run("plan up.kup --sim").exits(2).says("`target`");
     kup.run("plan up.kup --sim --set target=v1.34.2 --set tarket=v1.34.2").exits(2).says("did you mean");
     kup.run("plan up.kup --sim --set target=v1.34.2 --set batch=lots").exits(2).says("`lots`");
-    kup.run("plan up.kup --sim --set target").exits(2).says("write `--set target=VALUE`");
+    kup.run("plan up.kup --sim --set target").exits(2).says("use `--set target=VALUE`");
     kup.run("plan up.kup --sim --set target=v1.34.2 --set target=v1.34.3").exits(2).says("set twice");
 }
 
@@ -62,7 +62,7 @@ fn invalid_shapes_and_faults_are_refused() {
     let ran = kup.run("plan up.kup --sim bad.toml --set target=v1.34.2").exits(2);
     ran.says("`bad.toml`").says("expected a number of at least 0, such as `2`");
     let kup = kup.with("bad.toml", "version = \"v1.33.4\"\n[pool]\nname = \"w\"\n");
-    kup.run("plan up.kup --sim bad.toml --set target=v1.34.2").exits(2).says("begin with `[[NAME]]`");
+    kup.run("plan up.kup --sim bad.toml --set target=v1.34.2").exits(2).says("start with `[[NAME]]`");
     kup.run("plan up.kup --sim 3+5@v1.33.4 --fault F99@w1 --set target=v1.34.2").exits(2).says("F99");
     let ran = kup.run("plan up.kup --sim --fault F26@w9 --set target=v1.34.2").exits(2);
     ran.says("the cluster has no node `w9`").says("`cp1` to `cp3`, `w1` to `w5`");
@@ -78,7 +78,7 @@ fn an_invalid_hosts_file_is_refused() {
         ("[host]\nname = \"a\"\n", "line 1"),
         ("[[host]]\nname = \"a\"\n[[host]]\nname = \"a\"\n", "host `a` appears twice"),
         ("[[host]]\nname = \"a\"\nroles = [\"master\"]\n", "`control-plane`, `etcd`, `worker`"),
-        ("[[host]]\nname = \"a\\u001b[31m\"\n", "cannot be the name"),
+        ("[[host]]\nname = \"a\\u001b[31m\"\n", "is not a valid node name"),
     ] {
         let kup = Kup::new().with_main_job().with("hosts.toml", text);
         let ran = kup.run("run up.kup --yes --set target=v1.34.2 --hosts hosts.toml").exits(2);
@@ -89,7 +89,7 @@ fn an_invalid_hosts_file_is_refused() {
     let kup = Kup::new().with_main_job();
     kup.run("plan up.kup --set target=v1.34.2 --hosts none.toml")
         .exits(2)
-        .says("there is no file `none.toml`");
+        .says("file not found: `none.toml`");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn a_plan_hash_with_four_characters_is_too_short() {
     let plan = kup.run("plan up.kup --sim --json --set target=v1.34.2").exits(0).json();
     let piece = &plan[0]["hash"].as_str().unwrap()[..4];
     let ran = kup.run(&format!("run up.kup --yes --sim --set target=v1.34.2 --plan {piece}")).exits(4);
-    ran.says("is too short to mean one plan");
+    ran.says("is too short to identify a plan");
 }
 
 #[test]

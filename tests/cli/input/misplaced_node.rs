@@ -25,7 +25,7 @@ fn a_rollback_of_a_node_leads_to_the_option() {
     assert!(!unchanged.stderr.contains("--node w2"), "{}", unchanged.stderr);
     kup.run("rollback w9").exits(2).says("no run `w9`");
 
-    kup.enter(corrected).exits(0).says("rolled back, and to do again: w1");
+    kup.enter(corrected).exits(0).says("rolled back, will be redone: w1");
 }
 
 #[test]

@@ -81,16 +81,16 @@ fn wrong_types_and_unknown_names_in_a_values_file_are_refused() {
         let ran = kup.run("plan book.kup --sim 1+1@v1.33.4 --values values.toml").exits(2);
         pieces.iter().fold(ran, |ran, piece| ran.says(piece));
     };
-    refused("wo = \"me\"", &["values.toml: there is no parameter `wo`", "did you mean `who`?"]);
+    refused("wo = \"me\"", &["values.toml: unknown parameter `wo`", "did you mean `who`?"]);
     refused("times = \"3\"", &["`times` (values.toml): expected a number, found the string \"3\""]);
     refused("who = 3", &["`who` (values.toml): expected a string, found the number `3`"]);
     let (minor, _) = operations::options::sim::EXAMPLE_TARGET.rsplit_once('.').unwrap();
-    refused("times = 1.34", &["`values.toml`: `times` is a fraction", &format!("in quotes: `\"{minor}\"`")]);
+    refused("times = 1.34", &["`values.toml`: `times` is a float", &format!("in quotes: `\"{minor}\"`")]);
     refused("times = ", &["`values.toml`", "line 1", "a values file is TOML"]);
     refused("", &["`values.toml` is empty"]);
     let kup = Kup::new().with("book.kup", BOOK).env("KUP_PARAM_times", "many");
     kup.run("plan book.kup --sim").exits(2).says("`times` ($KUP_PARAM_times): expected a number");
-    kup.run("plan book.kup --sim --set-file who=none.txt").exits(2).says("there is no file `none.txt`");
+    kup.run("plan book.kup --sim --set-file who=none.txt").exits(2).says("file not found: `none.txt`");
     kup.run("plan book.kup --sim --set-file who").exits(2).says("write `--set-file who=FILE`");
 }
 
@@ -124,7 +124,7 @@ fn a_missing_value_is_an_error_without_a_terminal() {
     let kup = Kup::new().with("asks.kup", ASKS);
     let ran = kup.run("plan asks.kup --sim 1+1@v1.33.4").exits(2);
     assert!(!ran.stderr.contains("the version to reach: "), "{}", ran.stderr);
-    ran.says("`target` has no value; it is a version: the version to reach");
+    ran.says("missing value for `target` (version): the version to reach");
 }
 
 const LATE: &str = r#"use std/kubeadm
@@ -184,7 +184,7 @@ fn a_list_can_have_quotes_and_a_path_can_start_with_a_tilde() {
     let texts: Vec<&str> =
         steps.as_array().unwrap().iter().filter_map(|step| step["text"].as_str()).collect();
     assert!(texts[0].contains("echo a, b ") && texts[1].contains("echo c "), "{texts:?}");
-    plan(&["--set", r#"names=["a, b]"#]).exits(2).says("has a quote that is not closed");
+    plan(&["--set", r#"names=["a, b]"#]).exits(2).says("has an unclosed quote");
     let home = kup.path("home/saved").display().to_string();
     let plan = plan(&["--set", "names=a", "--set", "into=~/saved"]).exits(0).json();
     assert_eq!(plan[0]["params"]["into"], home.as_str());
@@ -214,7 +214,7 @@ fn a_text_that_contains_none_is_reported() {
     let kup = Kup::new().with("book.kup", book);
     let unset = kup.run("run book.kup --sim 1+1@v1.33.4 --yes").exits(0);
     let lines =
-        unset.stderr.lines().filter_map(|line| line.split_once("`rack` has no value, so the text in "));
+        unset.stderr.lines().filter_map(|line| line.split_once("`rack` has no value, so the string at "));
     let places: Vec<&str> = lines.filter_map(|(_, rest)| rest.split(' ').next()).collect();
     assert_eq!(places, ["book.kup:3", "book.kup:5", "book.kup:6"], "{}", unset.stderr);
     let set = kup.run("plan book.kup --sim 1+1@v1.33.4 --set rack=r1").exits(0);
@@ -227,7 +227,7 @@ fn an_unknown_node_is_refused() {
     let kup = Kup::new().with("book.kup", book);
     kup.run("plan book.kup --sim 1+2@v1.33.4 --set no=w22")
         .exits(2)
-        .says("there is no node `w22`; did you mean `w2`?");
+        .says("unknown node `w22`; did you mean `w2`?");
     kup.run("plan book.kup --sim 1+2@v1.33.4 --set no=w2").exits(0);
 }
 
@@ -246,9 +246,9 @@ fn common_mistakes_in_values_are_explained() {
         .exits(4)
         .says("no node matches, so the playbook has nothing to do");
     // kup does not replace variables, because the shell does this.
-    plan(&["--set", "into=$HOME/saved"]).exits(2).says("kup does not read variables of the shell");
+    plan(&["--set", "into=$HOME/saved"]).exits(2).says("kup does not expand shell variables");
     plan(&["--set", "note", "=", "x"]).exits(2).says("--set NAME=VALUE");
-    plan(&["--set", "note:x"]).exits(2).says("write `--set note=x`");
+    plan(&["--set", "note:x"]).exits(2).says("use `--set note=x`");
     // Files as Windows and old editors save them.
     let utf16: Vec<u8> =
         [0xff, 0xfe].into_iter().chain("gr\u{fc}n".encode_utf16().flat_map(u16::to_le_bytes)).collect();
@@ -269,7 +269,7 @@ fn an_empty_list_leads_to_a_plan_without_steps() {
 fn a_canary_that_covers_all_nodes_is_reported() {
     let book = "playbook \"Canaries\"\nstage one {\n  each node in workers canary=99 { run command \"date\" { allow undo-or-say-so \"x\" } }\n}\n";
     let kup = Kup::new().with("book.kup", book);
-    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).says("`canary` takes all of `workers`");
+    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).says("`canary` covers all of `workers`");
 }
 
 #[test]

@@ -60,7 +60,7 @@ fn an_invalid_record_is_reported_with_an_example() {
         .says("for example `--set 'registry={ host: \"some text\", keys: \"./path\" }'`");
     plan(&["--set", "registry={ host: a, keys: k, port: many }"])
         .says("`registry`: `port`: expected a number");
-    plan(&["--set", "registry={ host: a }"]).says("the field `keys` is missing, a path");
+    plan(&["--set", "registry={ host: a }"]).says("missing field `keys` (a path)");
     plan(&["--set", "registry.host=a"]).says("set the whole record: `--set 'registry={ ... }'`");
-    plan(&["--values", "bad.toml"]).says("there is no field `hots`; did you mean `host`?");
+    plan(&["--values", "bad.toml"]).says("unknown field `hots`; did you mean `host`?");
 }

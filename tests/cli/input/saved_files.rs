@@ -38,10 +38,10 @@ fn hash(kup: &Kup) -> String {
 fn a_mistake_in_a_secret_is_reported_without_its_content() {
     let steps = "run command \"true\" on=local\napply manifest \"./s.yaml\"";
     for (fields, message) in [
-        ("password: hunter2secret\n  other: [unclosed\n  user: ann", "it is not YAML at line "),
+        ("password: hunter2secret\n  other: [unclosed\n  user: ann", "invalid YAML at line "),
         ("password: hunter2secret\n  password: hunter2secret", "this key appears twice"),
-        ("password: *hunter2secret", "it is not YAML at line 5, column 13"),
-        ("password: [hunter2secret]", "Secret default/db: `stringData.password` is not a text"),
+        ("password: *hunter2secret", "invalid YAML at line 5, column 13"),
+        ("password: [hunter2secret]", "Secret default/db: `stringData.password` is not a string"),
         ("password:hunter2secret", "`stringData` is not a map"),
     ] {
         let secret =
@@ -83,7 +83,7 @@ fn a_mistake_in_any_toml_file_has_its_position_and_its_cause_but_no_value() {
 #[test]
 fn a_password_in_a_fleet_file_is_not_part_of_a_proposed_command() {
     for (name, message) in
-        [("token", "a secret cannot be given as a value"), ("tokn", "did you mean `token`?")]
+        [("token", "a secret cannot be passed as a literal"), ("tokn", "did you mean `token`?")]
     {
         let fleet = format!(
             "playbook = \"p.kup\"\nset.{name} = \"{PASSWORD}\"\n[[wave]]\nname = \"a\"\nclusters = [\"c\"]\n\
@@ -143,7 +143,7 @@ fn a_run_with_a_plan_hash_does_not_resume_with_another_script() {
         begin(&kup, with_hash).exits(3);
         let kup = kup.with("go", "").with("s.sh", "touch other");
         if with_hash {
-            kup.run("resume --yes").exits(4).says("the plan has changed").says("`./s.sh` is different now");
+            kup.run("resume --yes").exits(4).says("the plan has changed").says("`./s.sh` has been modified");
             assert!(!kup.path("other").exists());
             let kup = kup.with("s.sh", "touch reviewed");
             kup.run("resume --yes").exits(0);
@@ -202,7 +202,7 @@ fn a_damaged_key_keeps_its_run() {
     for content in [&b""[..], b"{\"run\":\"2026", &[0; 40]] {
         fs::write(&file, content).unwrap();
         kup.run("status dev-1").exits(0).prints(&id);
-        kup.run(&run).exits(0).says(&format!("run {id} has already ended"));
+        kup.run(&run).exits(0).says(&format!("run {id} has already finished"));
     }
     kup.run(&run.replace("dev-1", "dev-2")).exits(0).says("done");
     assert_eq!(kup.run("runs").stdout.lines().count(), 2);
@@ -233,18 +233,18 @@ fn a_shape_that_is_too_large_is_refused_at_once() {
     let names: Vec<String> = (0..100_000).map(|i| format!("h{i}")).collect();
     let cluster = |more: &str| format!("version = \"v1.33.4\"\ncontrol_plane = {more}\n");
     for (shape, message) in [
-        (cluster("9223372036854775807\nunlabelled = [\"cp2\"]"), "9223372036854775807 nodes"),
+        (cluster("9223372036854775807\nunlabelled = [\"cp2\"]"), "nodes (9223372036854775807)"),
         (
             cluster("1\netcd = { hosts = 9223372036854775807 }\n[[leave]]\nnode = \"e2\"\nafter = \"1s\""),
-            "9223372036854775808 nodes",
+            "nodes (9223372036854775808)",
         ),
-        (cluster("1\netcd = { hosts = 4000 }"), "4000 etcd hosts"),
-        (cluster("4000"), "4000 control plane nodes"),
-        (cluster("1\n[[workload]]\nname = \"a\"\nreplicas = 100000"), "100000 pods"),
-        (format!("hosts = {names:?}"), "100000 nodes"),
+        (cluster("1\netcd = { hosts = 4000 }"), "etcd hosts (4000)"),
+        (cluster("4000"), "control plane nodes (4000)"),
+        (cluster("1\n[[workload]]\nname = \"a\"\nreplicas = 100000"), "pods (100000)"),
+        (format!("hosts = {names:?}"), "nodes (100000)"),
     ] {
         let kup = Kup::new().with("s.toml", shape);
-        kup.run("plan std/preflight --sim s.toml").exits(2).says(&format!("{message} are too many"));
+        kup.run("plan std/preflight --sim s.toml").exits(2).says(&format!("too many {message}"));
     }
 }
 
@@ -289,7 +289,7 @@ fn status_names_a_run_with_an_empty_journal() {
     fs::write(folder.join("journal.jsonl"), "").unwrap();
     kup.run("status")
         .exits(8)
-        .says(&format!("run {id}: the journal is damaged at byte 0: the file is empty"));
+        .says(&format!("run {id}: the journal is corrupt at byte 0: the file is empty"));
 }
 
 #[test]
@@ -300,12 +300,12 @@ fn a_number_in_the_place_of_a_text_of_a_kubeconfig_is_named() {
     for (old, new, field) in [
         ("name: lab", "name: 2024", "`contexts[0].name` in `kc`"),
         ("context: lab", "context: 2024", "`current-context` in `kc`"),
-        ("user: ann", "user: 7", "`user` of the context `lab`"),
-        ("password: pw", "password: 123456", "`password` of the user of the context `lab`"),
+        ("user: ann", "user: 7", "`user` in context `lab`"),
+        ("password: pw", "password: 123456", "`password` in the user for context `lab`"),
         (
             "password: pw",
             "exec: {command: login, args: [--account, 123456]}",
-            "`args` of the user of the context `lab`",
+            "`args` in the user for context `lab`",
         ),
     ] {
         let kup = Kup::new().with("kc", config.replace(old, new));

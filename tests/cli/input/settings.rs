@@ -186,7 +186,7 @@ fn the_result_of_a_step_can_be_the_value_of_a_setting() {
 #[test]
 fn a_timeout_of_zero_is_refused() {
     let ran = Kup::new().run("plan std/node-reboot --sim --set drain_timeout=0s").exits(2);
-    ran.says("a timeout must be longer than 0");
+    ran.says("a timeout must be greater than 0");
 }
 
 #[test]

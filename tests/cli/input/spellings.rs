@@ -38,7 +38,7 @@ fn a_command_that_would_lose_its_node_is_refused() {
         ("lbctl {{ node }}", "write `${node}`"),
         ("lbctl ${node%%.*}", "not a"),
         ("lbctl ${node.ip}", "did you mean `${node.internal_ip}`"),
-        ("lbctl ${node.external_ip}", "has no known `external_ip`"),
+        ("lbctl ${node.external_ip}", "`external_ip` is unknown"),
     ] {
         let ran = with_balancer(line).exits(4);
         assert!(output(&ran).contains(cause), "{line}: {}", output(&ran));
@@ -64,9 +64,9 @@ fn api_leave_can_have_the_address_of_its_node() {
     };
     // The error of `cat` shows what it has received.
     run("cat '/${node}/${node.internal_ip}'").exits(3).prints("cat: /cp3/10.77.0.13: No such file");
-    run("lbctl {node}").exits(4).says("the command in `api_leave` has `{node}`");
+    run("lbctl {node}").exits(4).says("the `api_leave` command contains `{node}`");
     run("true \"$NO_SUCH_TOKEN").says("the shell cannot parse `api_leave`");
-    run("true $NO_SUCH_TOKEN").says("`$NO_SUCH_TOKEN`, which is not in the environment");
+    run("true $NO_SUCH_TOKEN").says("`$NO_SUCH_TOKEN`, which is not set in kup's environment");
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn an_extension_keeps_working_if_kup_has_a_setting_with_its_name() {
         .exits(0)
         .prints("echo own b c")
         .prints("allowed: no-undo: x")
-        .says("`url` hides the setting `url` of std/node")
-        .says("`webhook` hides the setting `webhook` of std/chat");
+        .says("`url` shadows the setting `url` in std/node")
+        .says("`webhook` shadows the setting `webhook` in std/chat");
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_merge_conflict_is_named_in_each_kind_of_file() {
     ] {
         let kup = Kup::new().with("p.kup", CORDON.replace("  cordon", "  drain")).with(file, conflict);
         let ran = kup.run(&format!("plan p.kup --sim 1+1@v1.33.4 {options}"));
-        ran.exits(2).says(file).says("merge conflict of Git in line 2");
+        ran.exits(2).says(file).says("Git merge conflict at line 2");
     }
     Kup::new().with("c.toml", conflict).run("capture --sim c.toml").exits(2).says("merge conflict");
 }
@@ -155,7 +155,7 @@ fn a_merge_conflict_is_named_in_each_kind_of_file() {
 #[test]
 fn a_pasted_space_and_a_word_of_ansible_are_named() {
     let check = |text: &str| Kup::new().with("e.kup", text).run("check e.kup").exits(2);
-    check("at\u{a0}outage { timeout 1h }\n").says("plain space");
+    check("at\u{a0}outage { timeout 1h }\n").says("ASCII space");
     check("at outage { after { read command \"a\" on=localhost } }\n").says("write `local`");
 }
 
@@ -183,11 +183,7 @@ fn the_manual_and_the_shipped_playbooks_use_one_spelling_for_each_purpose() {
             let Ok(text) = fs::read_to_string(&path) else { continue };
             files += 1;
             for other in others {
-                assert!(
-                    !text.contains(other),
-                    "{} has `{other}`; see docs/customize.md",
-                    path.display()
-                );
+                assert!(!text.contains(other), "{} has `{other}`; see docs/customize.md", path.display());
             }
         }
     }

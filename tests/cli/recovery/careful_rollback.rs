@@ -157,6 +157,6 @@ fn a_rollback_waits_for_the_kubelet_after_it_restores_a_directory_with_manifests
         let change = format!(r#"run command "true" keeps="/etc/kubernetes/{kept}""#);
         let kup = run("3+1@v1.36.8", &[&each("control_plane", &[&change])], 0);
         let ran = kup.run("rollback --yes").exits(0);
-        assert_eq!(ran.stdout.contains("the kubelet may restart a static pod"), waits, "{kept}");
+        assert_eq!(ran.stdout.contains("a possible static pod restart"), waits, "{kept}");
     }
 }

@@ -18,7 +18,7 @@ fn proposed_without(status: &Value) -> Vec<&str> {
 #[test]
 fn the_node_that_breaks_pods_is_blamed_and_not_the_one_that_waits_for_them() {
     let kup = Kup::new();
-    let repair = "to repair: node w2; waiting does not help";
+    let repair = "needs repair: node w2; waiting will not help";
     kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F25@w2 --set turn_off=node_test --yes")
         .exits(3)
         .says(repair);
@@ -43,7 +43,7 @@ fn a_broken_node_that_is_left_out_gets_no_more_pods() {
         ))
         .exits(3);
         let ran = kup.run("resume --without w2 --yes").exits(0);
-        ran.prints("kup has cordoned w2, so that it gets no pods").says("kubectl uncordon w2");
+        ran.prints("cordoned w2 to keep new pods off it").says("kubectl uncordon w2");
         assert_eq!(status(&kup)["cordoned"], json!(["w2"]), "{fault}");
     }
 }
@@ -68,8 +68,7 @@ fn a_lost_control_plane_node_always_gets_its_warning_and_its_way_out() {
         ("F16@cp2 --set smooth=true", "cp3"),
     ] {
         let kup = Kup::new();
-        let warning =
-            format!("warning: {lost} does not answer, so do not restart another control plane node");
+        let warning = format!("warning: {lost} is unreachable, so do not restart another control plane node");
         let command = format!("next: kup run std/node-replace --set old={lost} --set gone=true --sim run:");
         kup.run(&format!("upgrade v1.37.3 --sim 3+1@v1.36.8 --yes --fault {more}"))
             .exits(3)
@@ -87,7 +86,7 @@ fn a_lost_control_plane_node_always_gets_its_warning_and_its_way_out() {
 fn the_only_control_plane_node_cannot_be_replaced() {
     let kup = Kup::new();
     let ran = kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F56@cp1 --yes").exits(3);
-    assert!(!ran.says("cp1 does not answer").says("restore etcd").stderr.contains("node-replace"));
+    assert!(!ran.says("cp1 is unreachable").says("restore etcd").stderr.contains("node-replace"));
 }
 
 #[test]
@@ -95,7 +94,7 @@ fn the_only_control_plane_node_is_blamed_if_its_etcd_does_not_start_after_a_rebo
     let kup = Kup::new();
     let reboot = "run std/node-reboot --set always=true --sim 1+1@v1.36.8 --fault F19@cp1 --yes";
     for command in [reboot, "resume --yes"] {
-        kup.run(command).exits(3).says("of cp1 is not ready");
+        kup.run(command).exits(3).says("on cp1 is not ready");
         assert_eq!(status(&kup)["culprits"][0]["name"], "cp1", "{command}");
     }
 
@@ -120,7 +119,7 @@ fn a_drain_that_a_law_holds_is_explained_and_does_not_hold_up_a_rollback() {
     let run = "run std/rollback-worker --set to=v1.36.8 --sim shape.toml --seed 5 --fault F68@w1 --yes";
     for rollback in ["rollback --yes", "rollback --node w1 --yes"] {
         let kup = Kup::new().with("shape.toml", shape);
-        kup.run(run).exits(3).says("reason: `workers/w3/drain` cannot start: w1 is not ready");
+        kup.run(run).exits(3).says("reason: `workers/w3/drain` cannot start: w1 is NotReady");
 
         let ran = kup.run(rollback).prints("w1 undo uncordon");
         assert!(!ran.stdout.contains("while w3 is out of service"), "{}", ran.stdout);
@@ -134,7 +133,7 @@ fn an_old_failure_does_not_hide_the_node_for_which_a_law_holds_the_resumed_run()
     kup.run("runs repair cp1").exits(0);
     kup.run("rollback --node cp1 --yes").exits(0);
 
-    kup.run("resume --yes").exits(3).says("to repair: node cp3");
+    kup.run("resume --yes").exits(3).says("needs repair: node cp3");
 
     kup.run("runs repair cp3").exits(0);
     kup.run("resume --yes").exits(0);
@@ -145,9 +144,11 @@ fn each_screen_of_a_simulated_drill_names_a_command_that_works_there() {
     let kup = Kup::new();
     let upgrade = "upgrade v1.34.2 --sim 1+2@v1.33.4";
     let blocked = kup.run(&format!("{upgrade} --fault F26@w2 --yes")).exits(4);
-    blocked.says(&format!("as after the fix:\n  kup {upgrade} --yes\n"));
+    blocked.says(&format!("as if you had fixed it:\n  kup {upgrade} --yes\n"));
 
-    kup.run(&format!("{upgrade} --fault F71@w2 --yes")).exits(3).says("`kup runs repair w2` does the repair");
+    kup.run(&format!("{upgrade} --fault F71@w2 --yes"))
+        .exits(3)
+        .says("to simulate the repair, run `kup runs repair w2`");
     kup.run("runs repair w2").exits(0).says("next: kup resume ");
     kup.run("resume --yes").exits(0);
 }

@@ -114,7 +114,7 @@ fn a_run_without_an_upgrade_for_the_node_names_the_ways_out() {
     let second = Paused { run, kup: paused.kup };
 
     second.downgrade_package("w1", "kubelet");
-    second.enter("approve RUN").exits(3).says("has no upgrade for it");
+    second.enter("approve RUN").exits(3).says("does not upgrade it");
     second.enter("resume RUN --yes").exits(4).says("kup abort");
 }
 

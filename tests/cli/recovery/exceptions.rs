@@ -34,7 +34,7 @@ fn every_view_warns_of_a_node_that_was_left_out() {
     kup.run("status").prints(yellow).prints(&command);
     kup.run("runs").prints(yellow);
     kup.run("why").prints("\x1b[33m\x1b[1mrun ").prints(" is done, except w2").prints(&command);
-    kup.run("why w2").prints("w2 failed, and was left out").prints("running with swap on is not supported");
+    kup.run("why w2").prints("w2 failed, and was excluded").prints("running with swap on is not supported");
     for view in ["watch", &format!("resume {} --yes", run_id(&kup))] {
         kup.run(view).exits(0).says(yellow).says(&command);
     }
@@ -57,13 +57,13 @@ fn after_the_repair_the_proposed_command_finishes_the_job() {
     let first = run_id(&kup);
     let validate = format!("run std/validate --sim run:{first} --yes");
     let ran =
-        kup.run(&validate).exits(4).says("check health: node w2 is not Ready").says("running with swap on");
+        kup.run(&validate).exits(4).says("check health: node w2 is NotReady").says("running with swap on");
     assert!(!ran.stderr.contains("after the upgrade"), "{}", ran.stderr);
 
     kup.run(&format!("run repair.kup --sim run:{first} --yes")).exits(0);
     run_next(&kup, &first).exits(0).prints("w2 done uncordon").prints(" finished done\n");
     kup.run(&validate).exits(0);
-    let status = kup.run(&format!("status {first}")).prints("left out: w2; a later run has finished the job");
+    let status = kup.run(&format!("status {first}")).prints("excluded: w2; completed by a later run");
     assert!(!status.stdout.contains("next: "), "{}", status.stdout);
 }
 
@@ -73,7 +73,7 @@ fn a_node_that_is_left_out_from_the_start_is_an_exception_too() {
     let ran = kup.run(&format!("{UPGRADE} --without w2 --with std/chat")).exits(0).says(" done, except w2: ");
     ran.prints("kup: stage workers is done, except w2").prints("kup: the run is done, except w2");
     let first = run_id(&kup);
-    kup.run("why w2").exits(0).prints("w2 was left out of the run");
+    kup.run("why w2").exits(0).prints("w2 was excluded from the run");
     // This run has another simulated cluster, so it does not finish the job.
     kup.run(UPGRADE).exits(0);
     run_next(&kup, &first).exits(0).prints("w2 done restart kubelet").prints("kup: the run is done\"");
@@ -83,7 +83,7 @@ fn a_node_that_is_left_out_from_the_start_is_an_exception_too() {
 fn a_lost_node_is_named_also_with_quiet() {
     let kup = Kup::new();
     kup.run(&format!("{UPGRADE} --fault F57@w2 --quiet")).exits(0).says(" is done, except w2\n");
-    let command = "if the lost node joins again: kup upgrade v1.37.3 --only w2 ";
+    let command = "if the lost node rejoins: kup upgrade v1.37.3 --only w2 ";
     kup.run("status").prints("nodes: 3 of 4 done, 1 lost\n").prints(command);
     let status = kup.run("status --json").json().remove(0);
     assert_eq!((&status["except"], &status["next"]), (&json!({"w2": "lost"}), &json!([])));
@@ -98,7 +98,7 @@ fn a_fleet_names_the_exceptions_of_its_clusters() {
     kup.run("fleet run --yes").exits(3).prints("No such file or directory");
     kup.run("resume --without w2 --yes").exits(0);
     for command in ["fleet run --yes", "fleet status"] {
-        let ran = kup.run(command).exits(0).prints("1 done (1 without some nodes)");
+        let ran = kup.run(command).exits(0).prints("1 done (1 with nodes excluded)");
         ran.prints("dev/a done, except w2\nnext: kup run ").prints(" --only w2 ");
     }
     assert_eq!(kup.run("fleet status --json").json()[1]["except"], json!({"w2": "left_out"}));

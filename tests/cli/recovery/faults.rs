@@ -63,9 +63,10 @@ fn holds_before_the_first_change(fault: &str, action: &str, reason: &str) {
 
 #[test]
 fn f61_kup_waits_for_a_mirror_that_is_down_for_some_time() {
-    let ran = struck("F61@w1").exits(0).says("risk").says("does not answer just now");
+    let ran = struck("F61@w1").exits(0).says("risk").says("is temporarily unavailable");
     let failed = |e: &Value| {
-        e["type"] == "attempt_failed" && e["failure"]["message"].to_string().contains("does not answer")
+        e["type"] == "attempt_failed"
+            && e["failure"]["message"].to_string().contains("temporarily unavailable")
     };
     let failures = ran.json().iter().filter(|e| failed(e)).count();
     assert!(failures > 4, "{failures}");
@@ -73,7 +74,7 @@ fn f61_kup_waits_for_a_mirror_that_is_down_for_some_time() {
 
 #[test]
 fn f59_a_missing_image_pauses_the_run_before_the_first_change() {
-    holds_before_the_first_change("F59@w2", "download images", "does not have an image");
+    holds_before_the_first_change("F59@w2", "download images", "is missing an image");
 }
 
 #[test]
@@ -114,10 +115,7 @@ fn f16_a_lost_etcd_quorum_pauses_the_run_before_the_next_control_plane_node() {
     let failed = events.iter().find(|e| e["type"] == "step_failed").expect("a step fails");
     let message = failed["failure"]["message"].as_str().unwrap();
     assert!(!message.contains("exit code"), "{message}");
-    assert!(
-        message.contains("the etcd member of cp3 does not answer"),
-        "the message must name the lost node"
-    );
+    assert!(message.contains("the etcd member on cp3 is unreachable"), "the message must name the lost node");
     let hint = failed["failure"]["hint"].as_str().unwrap();
     let replace = "`kup run std/node-replace --set old=cp3 --set gone=true --sim run:";
     assert!(hint.contains(replace), "{hint}");
@@ -127,7 +125,7 @@ fn f16_a_lost_etcd_quorum_pauses_the_run_before_the_next_control_plane_node() {
 #[test]
 fn f19_old_data_with_which_the_new_etcd_does_not_start_is_reported() {
     let ran = struck("F19@cp2").prints("https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/");
-    pauses(ran, "kubeadm upgrade node", "be available <- etcd still has data of its old v2 API");
+    pauses(ran, "kubeadm upgrade node", "be available <- etcd still has v2 API data");
 }
 
 #[test]
@@ -196,7 +194,7 @@ fn f41_a_node_that_reboots_during_its_upgrade_is_upgraded() {
 #[test]
 fn f42_a_run_continues_after_a_crash_of_the_computer_that_runs_kup() {
     let kup = Kup::new().with_main_job();
-    run(&kup, "F42@cp1").exits(3).says("the simulated machine with kup has crashed (F42)");
+    run(&kup, "F42@cp1").exits(3).says("the simulated machine running kup crashed (F42)");
     kup.run("resume --yes").exits(0);
 }
 
@@ -208,7 +206,7 @@ fn f42_kup_crashes_at_the_first_change_of_the_node() {
     let kup = Kup::new().with("touch.kup", TOUCH);
     let crashes = |node: &str| {
         let ran = kup.run(&format!("run touch.kup --yes --sim 1+2@v1.33.4 --fault F42@{node}"));
-        (ran.code, ran.stderr.contains("has crashed (F42)"))
+        (ran.code, ran.stderr.contains("crashed (F42)"))
     };
     assert_eq!((crashes("w1"), crashes("w2")), ((3, true), (0, false)));
 }
@@ -235,7 +233,7 @@ fn f49_an_upgrade_whose_answer_was_lost_is_found_again() {
     ] {
         let ran = Kup::new().run(&format!("run std/{playbook} --sim {shape} --fault F49@w1 --yes --json"));
         let events = ran.exits(0).json();
-        let is_lost = |e: &&Value| e.to_string().contains("the provider did not answer");
+        let is_lost = |e: &&Value| e.to_string().contains("the provider did not respond");
         assert_eq!(events.iter().filter(is_lost).count(), 1, "{playbook}");
     }
 }
@@ -262,7 +260,7 @@ fn f18_no_host_of_etcd_is_restarted_while_a_member_does_not_vote() {
     ] {
         let reason = match shape {
             KUBEADM => "etcd member cp2 is still a learner",
-            _ => "the member of cp2 does not vote in its etcd",
+            _ => "the etcd member on cp2 is not a voting member",
         };
         let ran = kup.run(&format!("run std/{playbook} --sim {shape} --fault F18@cp2 --yes"));
         ran.exits(4).says(reason).says("nothing was changed");
@@ -272,7 +270,7 @@ fn f18_no_host_of_etcd_is_restarted_while_a_member_does_not_vote() {
     let line = "run std/node-reboot --set always=true --set which=w1 --fault F18@cp2 --yes --sim";
     let ran = kup.run(&format!("{line} {KUBEADM}")).exits(3).prints("w1 done uncordon");
     ran.prints("failed wait healthy cluster")
-        .prints("the etcd of cp2 is not ready <- etcdserver: rpc not supported for learner");
+        .prints("etcd on cp2 is not ready <- etcdserver: rpc not supported for learner");
 }
 
 /// A shape with two workers with GPUs and two without.
@@ -304,7 +302,7 @@ fn f44_a_node_must_offer_its_gpus_again_before_the_next_one_is_drained() {
 #[test]
 fn f53_a_kubelet_that_does_not_start_with_swap_is_reported_with_the_cause() {
     let accepted = struck("F53@w1 --accept swap@w1 --why later");
-    pauses(accepted, "restart kubelet", "swap is on, and the kubelet does not start with it");
+    pauses(accepted, "restart kubelet", "the kubelet does not start with swap enabled");
 }
 
 #[test]
@@ -338,7 +336,7 @@ fn f57_a_node_that_an_autoscaler_removes_is_skipped() {
     assert_eq!(events.last().unwrap()["outcome"], "done");
     let left: Vec<&Value> = events.iter().filter(|e| e["type"] == "step_waived").collect();
     assert!(!left.is_empty() && left.iter().all(|e| e["node"] == "w1" && e["by"] == "kup"), "{left:?}");
-    assert!(left.iter().all(|e| e["why"] == "w1 is gone from the cluster"), "{left:?}");
+    assert!(left.iter().all(|e| e["why"] == "w1 is no longer in the cluster"), "{left:?}");
     let done = |node: &str| {
         events.iter().any(|e| e["action"] == "uncordon" && e["type"] == "step_done" && e["node"] == node)
     };
@@ -397,7 +395,7 @@ fn a_run_that_stops_does_not_wait_for_drains_that_cannot_succeed() {
     let events = ran.json();
     let failed: Vec<&Value> = events.iter().filter(|e| e["type"] == "step_failed").collect();
     assert_eq!(failed[0]["action"], "restart kubelet");
-    assert!(failed[1]["failure"]["message"].to_string().contains("the drain cannot succeed"), "{failed:?}");
+    assert!(failed[1]["failure"]["message"].to_string().contains("the drain cannot finish"), "{failed:?}");
     let waited = events.last().unwrap()["at"].as_u64().unwrap() - failed[0]["at"].as_u64().unwrap();
     assert!(waited < 3 * 60_000, "{waited}");
 }

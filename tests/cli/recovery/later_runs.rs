@@ -56,17 +56,15 @@ fn an_upgrade_does_not_continue_after_the_control_plane_has_gone_back() {
 
     for command in ["approve", "resume", "takeover"] {
         let refused = kup.run(&format!("{command} {run} --yes")).exits(4);
-        refused
-            .says(&format!("run {run} is overtaken: run {back} ("))
-            .says("the version of the control plane");
+        refused.says(&format!("run {run} is superseded: run {back} (")).says("the control plane version");
     }
     assert_eq!(kup.run(&format!("show {run} --json")).stdout, events);
 
     assert_eq!(kup.run(&format!("status {run} --json")).json()[0]["overtaken_by"], back.as_str());
-    let status = kup.run(&format!("status {run}")).prints(&format!("overtaken: run {back} ("));
+    let status = kup.run(&format!("status {run}")).prints(&format!("superseded: run {back} ("));
     let [abort] = next(&status)[..] else { panic!("{}", status.stdout) };
     kup.enter(&format!("{abort} --yes"));
-    kup.run(&format!("status {run}")).prints("ended for good");
+    kup.run(&format!("status {run}")).prints("aborted");
 }
 
 #[test]
@@ -77,7 +75,7 @@ fn an_old_rollback_installs_no_kubelet_that_is_newer_than_the_api_server() {
 
     let refused = kup.run(&format!("rollback {workers} --yes")).exits(4);
     assert!(refused.stdout.is_empty(), "{}", refused.stdout);
-    refused.says(&format!("is overtaken: run {back}")).says("nothing was changed");
+    refused.says(&format!("is superseded: run {back}")).says("nothing was changed");
 }
 
 #[test]
@@ -86,7 +84,7 @@ fn a_run_continues_without_the_worker_that_a_later_run_has_taken_back() {
     kup.run(&format!("run std/rollback-worker --set to=v1.36.8 --set which=w1 --sim run:{run} --yes"))
         .exits(0);
 
-    kup.run(&format!("approve {run}")).exits(4).says("has changed the version of w1");
+    kup.run(&format!("approve {run}")).exits(4).says("changed the version of w1");
     let status = kup.run(&format!("status {run}"));
     assert_eq!(next(&status)[0], format!("resume {run} --without w1"));
     kup.run(&format!("resume {run} --without w1 --yes")).exits(3);
@@ -99,7 +97,7 @@ fn a_later_run_that_has_changed_only_a_package_repository_overtakes_too() {
     let run = id(&kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F29@w1 --yes").exits(3));
     kup.run(&format!("run std/rollback-worker --set to=v1.36.8 --sim run:{run} --yes")).exits(3);
 
-    kup.run(&format!("resume {run} --yes")).exits(4).says("has changed the version of w1");
+    kup.run(&format!("resume {run} --yes")).exits(4).says("changed the version of w1");
 }
 
 #[test]
@@ -122,7 +120,7 @@ fn a_repair_is_named_and_the_run_continues() {
     let status = kup.run(&format!("status {run} --json")).json().remove(0);
     assert_eq!(status["later_runs"], serde_json::json!([reboot]), "a run that only reads does not count");
     assert!(status.get("overtaken_by").is_none());
-    kup.run(&format!("approve {run}")).exits(0).says(&format!("since the start of this run, run {reboot} ("));
+    kup.run(&format!("approve {run}")).exits(0).says(&format!("since this run started, run {reboot} ("));
 }
 
 #[test]
@@ -153,8 +151,7 @@ fn after_the_replacement_of_a_control_plane_node_a_new_run_finishes_the_upgrade(
 fn an_aborted_replacement_names_the_node_that_it_has_deleted() {
     let kup = Kup::new();
     kup.run("run std/node-replace --set old=w2 --sim 1+3@v1.36.8 --yes").exits(3);
-    let aborted =
-        kup.run("abort --why enough --yes").exits(0).says("deleted by this run: w2; join its machine");
+    let aborted = kup.run("abort --why enough --yes").exits(0).says("deleted by this run: w2; to rejoin it");
     assert!(
         !aborted.stderr.contains("kup run std/node-replace"),
         "it would refuse the node: {}",
@@ -170,8 +167,8 @@ async fn the_cluster_names_a_later_run_of_another_machine() {
 
     let later = id(&kup.run("run raise.kup --yes --state-dir elsewhere").exits(3));
     kup.run("status")
-        .prints(&format!("overtaken: run {later} (New kubelets) by tester has changed the version of "));
-    kup.run(&format!("approve {run}")).exits(4).says(&format!("is overtaken: run {later}"));
+        .prints(&format!("superseded: run {later} (New kubelets) by tester changed the version of "));
+    kup.run(&format!("approve {run}")).exits(4).says(&format!("is superseded: run {later}"));
 
     // The refusal has released the lock, and the note goes with the changes of its run.
     kup.run("rollback --yes --state-dir elsewhere").exits(0);

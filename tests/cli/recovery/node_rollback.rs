@@ -26,11 +26,11 @@ fn follow(kup: &Kup, ran: &Ran, end: &str) -> Ran {
 fn a_worker_goes_back_alone_and_the_run_continues_without_it() {
     let kup = Kup::new();
     let paused = kup.run(&format!("{UPGRADE} 1+3@v1.36.8 --fault F23@w2")).exits(3);
-    let back = follow(&kup, &paused, "--node w2").exits(0).says("rolled back, and to do again: w2");
+    let back = follow(&kup, &paused, "--node w2").exits(0).says("rolled back, will be redone: w2");
     assert!(!back.stderr.contains("cordoned by this run"), "{}", back.stderr);
     assert_eq!(node(&kup, "w1"), json!(["done", "v1.37.3", null]));
     assert_eq!(node(&kup, "w2"), json!(["rolled_back", "v1.36.8", null]));
-    kup.run("rollback --node w2 --yes").exits(0).says("w2 was rolled back already");
+    kup.run("rollback --node w2 --yes").exits(0).says("w2 is already rolled back");
 
     follow(&kup, &back, "--without w2").exits(0).says("done, except w2");
     assert_eq!(node(&kup, "w2"), json!(["left_out", "v1.36.8", null]));
@@ -50,15 +50,17 @@ fn a_worker_of_a_finished_run_goes_back_and_is_upgraded_again() {
 #[test]
 fn a_control_plane_node_goes_back_after_an_abort() {
     let kup = Kup::new();
-    kup.run(&format!("{UPGRADE} 3+1@v1.36.8 --fault F23@cp2")).exits(3).prints("so the servers of cp2 run");
+    kup.run(&format!("{UPGRADE} 3+1@v1.36.8 --fault F23@cp2"))
+        .exits(3)
+        .prints("so the control plane components on cp2 are running");
     assert_eq!(node(&kup, "cp2"), json!(["failed", "v1.36.8", null]));
 
     let aborted = kup.run("abort --why enough --yes").exits(0).says("taken out of service by this run: cp2");
     let back = follow(&kup, &aborted, "--node cp2")
         .exits(0)
-        .says("`kubeadm upgrade node` and the changes before it stay");
+        .says("`kubeadm upgrade node` and earlier changes will not be undone");
     assert!(!back.stderr.contains("by this run"), "{}", back.stderr);
-    kup.run("resume --yes").exits(2).says("ended for good");
+    kup.run("resume --yes").exits(2).says("aborted");
 }
 
 #[test]
@@ -66,7 +68,7 @@ fn a_refused_rollback_has_commands_that_work() {
     let kup = Kup::new();
     kup.run(&format!("{UPGRADE} 1+3@v1.36.8 --fault F23@w2")).exits(3);
     kup.run("rollback --node w9 --yes").exits(2).says("the run has no node `w9`");
-    kup.run("rollback --node w3 --yes").exits(4).says("has no change to undo");
+    kup.run("rollback --node w3 --yes").exits(4).says("has no changes to undo");
 
     let refused = kup.run("rollback --yes").exits(4);
     let command = refused.stderr.split('`').find(|part| part.starts_with("kup rollback")).unwrap();
@@ -100,7 +102,8 @@ fn a_kubelet_that_does_not_start_costs_two_members_of_etcd_no_request() {
 
 #[test]
 fn the_last_screen_says_that_kup_has_restored_a_control_plane_node() {
-    let restored = "restored: kup has undone `install kubelet, kubectl` on cp2, so its servers run again";
+    let restored =
+        "restored: kup undid `install kubelet, kubectl` on cp2, so its control plane is running again";
     let kup = Kup::new();
     kup.run("upgrade v1.37.3 --sim 3+1@v1.36.8 --fault F23@cp2 --yes").exits(3).says(restored);
     kup.run("status").prints(restored);

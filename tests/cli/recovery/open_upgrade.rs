@@ -42,7 +42,7 @@ impl Paused {
 #[test]
 fn the_same_command_continues_the_run_and_keeps_its_way_back() {
     let paused = Paused::at("1+3@v1.36.8 --fault F23@w2");
-    paused.enter(&format!("{UPGRADE} --sim run:RUN")).exits(3).says("so kup continues it");
+    paused.enter(&format!("{UPGRADE} --sim run:RUN")).exits(3).says("so kup will continue it");
     paused
         .enter(&format!("{UPGRADE} --sim run:RUN --set drain_timeout=1h"))
         .exits(3)
@@ -59,7 +59,8 @@ fn the_same_command_continues_the_run_and_keeps_its_way_back() {
 fn another_target_names_the_open_run_and_closes_it() {
     let paused = Paused::at("1+3@v1.36.8 --fault F23@w2");
     paused.enter("runs repair w2 RUN").exits(0);
-    let other = paused.enter("upgrade v1.37.4 --yes --sim run:RUN").exits(0).says("it has another target");
+    let other =
+        paused.enter("upgrade v1.37.4 --yes --sim run:RUN").exits(0).says("it has a different target");
     other.says(&format!("`kup resume {}`", paused.run));
 
     let status = paused.status();
@@ -128,7 +129,7 @@ fn a_run_with_hops_takes_a_setting_and_goes_back_from_its_own_hop() {
 fn a_rollback_takes_no_api_server_back_under_a_newer_kubelet() {
     let paused = Paused::at("1+2@v1.36.8 --way-back 10m");
     paused.by_hand("w1", &by_hand::change_worker("v1.37.3"));
-    let refused = paused.enter("rollback RUN --yes").exits(4).says("the kubelet of w1 is newer");
+    let refused = paused.enter("rollback RUN --yes").exits(4).says("the kubelet on w1 is newer");
     let command = refused.stderr.split('`').find(|part| part.starts_with("kup run ")).unwrap();
     paused.kup.enter(&format!("{} --yes", &command["kup ".len()..])).exits(0);
     paused.enter("rollback RUN --yes").exits(0);
@@ -150,7 +151,7 @@ fn a_rollback_fails_if_its_node_stays_broken() {
 
     // The second run has installed nothing, so it has nothing to undo.
     for _ in 0..2 {
-        let failed = paused.enter("rollback --node w2 --yes").exits(6).says("w2 is not Ready");
+        let failed = paused.enter("rollback --node w2 --yes").exits(6).says("w2 is NotReady");
         failed.says("std/rollback-worker --set to=v1.36.8");
     }
 }
@@ -176,8 +177,8 @@ fn a_run_does_not_deny_an_outage_that_it_has_not_caused() {
                  workload = [{ name = \"huge\", cpu = \"100\" }]\n";
     let ran =
         Kup::new().with("c.toml", shape).run(&format!("{UPGRADE} --sim c.toml --fault F23@w1")).exits(3);
-    let ran = ran.says("Pods are missing: default/huge (0 of 1 ready).");
-    assert!(!ran.stderr.contains("No application lacks"), "{}", ran.stderr);
+    let ran = ran.says("Replicas are unavailable: default/huge (0 of 1 ready).");
+    assert!(!ran.stderr.contains("All workloads are fully available"), "{}", ran.stderr);
 }
 
 #[test]

@@ -124,7 +124,7 @@ fn finished_nodes_are_not_rebooted_again() {
 fn an_eks_upgrade_continues() {
     let upgrade = "run std/eks --set cluster=sim --set target=v1.34";
     let open = OpenRun::start(upgrade, "--sim 0+3@v1.33.4-eks --fault F48@w2");
-    open.repeat(upgrade, "").says("so kup continues it");
+    open.repeat(upgrade, "").says("so kup will continue it");
     assert_eq!(runs(&open.kup), 1);
 }
 
@@ -217,7 +217,7 @@ fn a_run_with_another_key_keeps_the_omitted_options() {
     open.repair("w2");
 
     open.repeat(RUN, "--key dev-2").exits(0).prints("echo leave w3").prints("echo bye w3");
-    open.repeat(RUN, "--key dev-2").exits(0).says("has already ended");
+    open.repeat(RUN, "--key dev-2").exits(0).says("has already finished");
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn a_changed_command_that_stays_asks_once() {
 
     terminal.shows("Continue run");
     terminal.types("y");
-    terminal.shows("kup waits for a command");
+    terminal.shows("waiting for a command");
     terminal.presses("C-c");
 }
 
@@ -380,7 +380,7 @@ fn an_accepted_finding_holds_when_the_command_omits_it() {
     let open = OpenRun::start(UPGRADE, "--with probe.kup --fault F14@w2 --accept disk-space@w2 --why later");
     open.repair("w3");
 
-    open.repeat(UPGRADE, "").exits(0).says("so kup continues it");
+    open.repeat(UPGRADE, "").exits(0).says("so kup will continue it");
     open.enter("status RUN").prints("accepted: disk-space@w2 by ");
 }
 
@@ -410,7 +410,7 @@ fn a_run_on_plain_hosts_continues_unless_the_hosts_file_has_changed() {
     let kup = kup.with("hosts.toml", "[[host]]\nname = \"a\"\n");
     let command = format!("{RUN} --yes {OPTIONS}");
     kup.run(&command).exits(3);
-    kup.run(&command).exits(3).says("so kup continues it");
+    kup.run(&command).exits(3).says("so kup will continue it");
 
     let kup = kup.with("hosts.toml", both).with("ready", "");
     kup.run(&command).exits(0).prints("b done run command");

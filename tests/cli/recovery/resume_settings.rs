@@ -61,7 +61,7 @@ fn the_proposed_setting_continues_the_same_run_and_the_journal_says_who_changed_
 fn an_argument_in_the_playbook_stays_stronger_than_the_setting() {
     let kup = Kup::new().with("drains.kup", DRAINS);
     kup.run("run drains.kup --sim 1+3@v1.36.8 --fault F28@w3 --set unmanaged=delete --yes").exits(3);
-    kup.run("resume --set emptydir=delete --yes").exits(4).says("no step that is still open uses it");
+    kup.run("resume --set emptydir=delete --yes").exits(4).says("no remaining step uses it");
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_longer_limit_ends_the_pause_for_a_slow_application() {
 
     // A later run finds the cluster that these settings have made.
     let later = kup.run(&format!("run std/validate --sim run:{} --yes", run_id(&kup))).exits(0);
-    assert!(!later.stderr.contains("does not succeed again"), "{}", later.stderr);
+    assert!(!later.stderr.contains("failed on replay"), "{}", later.stderr);
 }
 
 #[test]
@@ -110,27 +110,31 @@ fn values_that_need_another_plan_are_refused_with_the_reason() {
         ("failures=2", "it changes how many nodes may fail"),
         ("window=Sat 02:00-05:00 UTC", "it changes the maintenance window"),
         ("move_once=true", "it adds the step `workers/"),
-        ("smooth=true", "it changes the flags of all API servers"),
+        ("smooth=true", "it changes flags that the first control plane node sets"),
         ("snapshots=./other", "it changes a file of `backup/"),
     ] {
         let refused = kup.run_args(&["resume", "--set", pair, "--yes"]).exits(4).says(reason);
         refused
             .says("`kup abort ")
-            .says("a new run does the work that is left: `kup upgrade v1.37.")
+            .says("start a new run for the remaining work: `kup upgrade v1.37.")
             .says(pair);
     }
-    kup.run("resume --set candidates=allow --yes").exits(4).says("no step that is still open uses it");
+    kup.run("resume --set candidates=allow --yes").exits(4).says("no remaining step uses it");
     kup.run("resume --set emtydir=delete --yes").exits(2).says("did you mean `emptydir`?");
     kup.run("resume --set drain_timeout=soon --yes").exits(2).says("`drain_timeout`");
     kup.run("resume --set harm=30s --yes").exits(2).says("`url` is empty");
-    kup.run("resume --set mirror=https://ann:secret@mirror.example --yes").exits(4).says("has a login");
+    kup.run("resume --set mirror=https://ann:secret@mirror.example --yes")
+        .exits(4)
+        .says("contains credentials");
     assert!(journal() == before, "a refused setting leaves no trace");
 }
 
 #[test]
 fn a_command_that_the_rehearsal_has_judged_keeps_its_text() {
     let kup = paused_at_a_pod();
-    kup.run("resume --set word=other --yes").exits(4).says("it changes the work of `workers/w1/run-command`");
+    kup.run("resume --set word=other --yes")
+        .exits(4)
+        .says("it changes the effect of `workers/w1/run-command`");
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn a_rollback_names_a_node_that_is_not_ready_any_more_although_the_run_has_not_c
         "version = \"v1.36.8\"\ncontrol_plane = 3\npool = [{ name = \"w\", count = 3 }]\nworkload = []\n";
     let kup = Kup::new().with("c.toml", shape);
     kup.run("run std/node-reboot --set always=true --sim c.toml --seed 6 --fault F21@w3 --yes").exits(3);
-    kup.run("rollback --yes").exits(0).says("left behind: node w3 is not Ready");
+    kup.run("rollback --yes").exits(0).says("left behind: node w3 is NotReady");
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn a_step_that_did_its_work_again_is_undone_again() {
     // If the undo fails each time, a user can undo the step by hand.
     let run = run_id(&kup);
     let step = "one/w1/run-command";
-    ran.says(&format!("\nnext: kup rollback {run}\nnext: kup skip {step} {run} --why 'undone by hand'\n"));
+    ran.says(&format!("\nnext: kup rollback {run}\nnext: kup skip {step} {run} --why 'undone manually'\n"));
     kup.run_args(&["skip", step, &run, "--why", "undone by hand"]).exits(0).says("counts as undone");
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
 }
@@ -40,10 +40,12 @@ fn a_user_decides_about_an_undo_with_an_unknown_outcome() {
         let run = run_id(&kup);
         // Without a decision, the command does not run again.
         for _ in 0..2 {
-            let ran =
-                kup.run("rollback --yes").exits(6).prints("it was started on w1, and its outcome is unknown");
+            let ran = kup
+                .run("rollback --yes")
+                .exits(6)
+                .prints("the command was started on w1, but its outcome is unknown");
             ran.says(&format!("next: kup retry one/run-command {run}\n"))
-                .says(&format!("next: kup skip one/run-command {run} --why 'done by hand'\n"));
+                .says(&format!("next: kup skip one/run-command {run} --why 'done manually'\n"));
         }
         kup.run("status").exits(0).prints("hint: check what it did: `kup retry` runs it again");
         kup

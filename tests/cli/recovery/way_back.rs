@@ -33,7 +33,7 @@ fn cluster_back(kup: &Kup, options: &str) -> Ran {
     if asked.code != 3 {
         return asked;
     }
-    assert!(!asked.stderr.contains("has no manifests"), "{}", asked.stderr);
+    assert!(!asked.stderr.contains(" manifests in "), "{}", asked.stderr);
     let run = asked.stderr.lines().find_map(|line| line.strip_prefix("journal: ")).unwrap();
     kup.run(&format!("approve {} --json", run.rsplit('/').next().unwrap()))
 }
@@ -79,8 +79,8 @@ fn a_worker_whose_kubelet_has_stopped_under_its_pods_goes_back() {
 
     kup.run(&format!("{WORKERS} {sim}"))
         .exits(0)
-        .prints("node w1 is not Ready")
-        .prints("w1 has no kubelet, so it keeps");
+        .prints("node w1 is NotReady")
+        .prints("the kubelet on w1 is down, so");
     kup.run(&format!("run look.kup --yes {sim}")).exits(0);
 }
 
@@ -140,7 +140,7 @@ fn kube_proxy_goes_back_before_the_api_servers_although_a_worker_is_dead() {
     kup.run("resume --without w3 --yes").exits(0);
 
     let refused = cluster_back(&kup, &format!("{sim} --without w3 --without w2")).exits(4);
-    let refused = refused.says("w2 is left out, but its kubelet v1.34.2 would be newer than the apiservers");
+    let refused = refused.says("w2 is excluded, but its kubelet v1.34.2 would be newer than the API servers");
     assert!(!refused.stderr.contains("--accept check-rollback"), "{}", refused.stderr);
     refused.says("`kup run std/rollback-worker --set to=v1.33.4 --set which=w2 --without w3 --sim run:");
     let all = changes(&cluster_back(&kup, &format!("{sim} --without w3")).exits(0));
@@ -166,7 +166,7 @@ fn the_commands_for_going_back_have_the_extensions_that_fit() {
     let options = "--set target=v1.34.2 --sim 1+2@v1.33.4 --with std/load-balancer --with apply.kup \
         --set lb_leave=leave --set lb_join=join";
     let plan = kup.run(&format!("plan std/kubeadm-minor {options}")).exits(0);
-    let plan = plan.prints("without the attachments of apply.kup");
+    let plan = plan.prints("without apply.kup, whose attachments");
     kup.run(&format!("run std/kubeadm-minor {options} --yes")).exits(0);
 
     let line =

@@ -15,7 +15,7 @@ const READ: &str =
 /// Returns the ID of the run that a command has worked on. Fails if kup could not rebuild the cluster.
 #[track_caller]
 pub(crate) fn id(ran: &Ran) -> String {
-    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("failed on replay"), "{}", ran.stderr);
     let path = ran.stderr.lines().find_map(|line| line.strip_prefix("journal: ")).expect(&ran.stderr);
     path.rsplit('/').next().unwrap().to_string()
 }
@@ -55,7 +55,7 @@ fn a_broken_upgrade_finishes_after_a_backup_a_replacement_and_a_restore() {
     }
 
     let resumed = kup.run(&format!("resume {first} --yes")).exits(0);
-    id(&resumed.says("on real machines, kup stops here: cp3 is another machine"));
+    id(&resumed.says("on real machines, kup would stop here: cp3 has been replaced by a different machine"));
     let copy = kup.run(&format!("capture --sim run:{first}")).exits(0);
     assert!(
         copy.stdout.contains("version = \"v1.34.2\"") && !copy.stdout.contains("v1.33"),
@@ -87,7 +87,7 @@ fn a_later_run_adds_faults_and_answers_that_stay() {
     let read = "run read.kup --yes";
     let sim = format!("--sim run:{first}");
     let missing = kup.run(&format!("{read} {sim}")).exits(3);
-    missing.prints("give its output with --answer 'app --version=TEXT'");
+    missing.prints("set its output with --answer 'app --version=TEXT'");
     let args =
         ["run", "read.kup", "--yes", "--sim", &format!("run:{first}"), "--answer", "app --version=2.3"];
     kup.run_args(&args).exits(0);
@@ -106,7 +106,7 @@ fn only_one_kup_works_on_a_cluster() {
     let file = File::open(kup.state().join("runs").join(&first).join("simulation.jsonl")).unwrap();
     file.lock().unwrap();
     for line in [&mark, &format!("approve {first}")] {
-        kup.run(line).exits(7).says(&format!("another kup works on the simulated cluster of run {first}"));
+        kup.run(line).exits(7).says(&format!("the simulated cluster from run {first} is in use"));
     }
     drop(file);
     let all: Vec<_> = (0..3).map(|_| kup.begin(&mark)).collect();
@@ -134,7 +134,7 @@ fn the_runs_of_a_cluster_are_only_removed_together() {
     let folder = kup.state().join("runs").join(&second);
     let moved = kup.path("moved");
     fs::rename(&folder, &moved).unwrap();
-    kup.run(&format!("approve {first}")).exits(8).says(&format!("needs run {second}, which is missing"));
+    kup.run(&format!("approve {first}")).exits(8).says(&format!("depends on run {second}, which is missing"));
     fs::rename(&moved, &folder).unwrap();
     kup.run(&format!("approve {first}")).exits(0);
     kup.run("runs prune --keep 0").exits(0).says("2 runs removed");
@@ -143,9 +143,9 @@ fn the_runs_of_a_cluster_are_only_removed_together() {
 #[test]
 fn a_wrong_cluster_is_refused() {
     let (kup, first) = started();
-    kup.run("plan mark.kup --sim run:").exits(2).says("names no run");
+    kup.run("plan mark.kup --sim run:").exits(2).says("is missing a run ID");
     kup.run("plan mark.kup --sim run:1999").exits(2).says("1999");
-    kup.run(&format!("plan mark.kup --sim {first}")).exits(2).says("write `--sim run:ID`");
-    kup.run(&format!("plan mark.kup --sim run:{first} --seed 3")).exits(2).says("has the seed 0");
+    kup.run(&format!("plan mark.kup --sim {first}")).exits(2).says("use `--sim run:ID`");
+    kup.run(&format!("plan mark.kup --sim run:{first} --seed 3")).exits(2).says("uses seed 0");
     kup.run(&format!("plan mark.kup --sim run:{first} --fault F56@w9")).exits(2).says("has no node `w9`");
 }

@@ -81,12 +81,14 @@ fn after_the_end_of_a_killed_run_the_status_names_steps_with_an_unknown_outcome(
         let folder = run_dir(&kup);
         let is_started = |line: &str| line.contains("work_found") && line.contains("download-packages");
         killed_after(&folder, journal(&folder).lines().position(is_started).unwrap());
-        kup.run("status").exits(0).prints("was running; its node will be asked for the result");
+        kup.run("status").exits(0).prints("was running; kup will get the result from the node on resume");
         let ended = kup.run(end).exits(0);
         let status = kup.run("status").exits(0).prints("\noutcome unknown: download packages on ");
         let line = status.stdout.lines().find(|line| line.starts_with("outcome unknown: ")).unwrap();
-        assert!(line.ends_with("; check there whether it is still active: systemctl list-units 'kup-*'"));
-        assert!(!status.stdout.contains("will be asked"), "{}", status.stdout);
+        assert!(
+            line.ends_with("; check on the node whether it is still running: systemctl list-units 'kup-*'")
+        );
+        assert!(!status.stdout.contains("will get the result"), "{}", status.stdout);
         if end.starts_with("abort") {
             ended.says(line);
         }
@@ -216,7 +218,7 @@ fn a_resumed_rollback_ends_as_if_it_had_not_been_killed() {
 fn steps_that_kup_has_only_checked_before_the_run_stopped_have_not_started() {
     for (on_failure, code, of_w3) in [
         ("rollback", 5, "w3 was undone\n"),
-        ("pause \"look\"", 3, "w3 waits for the turn of `write file /etc/app.conf text=a`\n"),
+        ("pause \"look\"", 3, "w3 is waiting to start `write file /etc/app.conf text=a`\n"),
     ] {
         let kup = fails_during_checks(on_failure);
         let events = kup.run("run app.kup --yes --json --sim shape.toml").exits(code).json();
@@ -225,7 +227,7 @@ fn steps_that_kup_has_only_checked_before_the_run_stopped_have_not_started() {
         assert_eq!(types, ["attempt_started"], "the run has stopped during the check");
         for command in ["status", "why", "report"] {
             let ran = kup.run(command).exits(0);
-            let is_running = ran.stdout.contains("under way") || ran.stdout.contains("was running");
+            let is_running = ran.stdout.contains("in progress") || ran.stdout.contains("was running");
             assert!(!is_running, "{command}: {}", ran.stdout);
         }
         kup.run("why w3").exits(0).prints(of_w3);
@@ -356,13 +358,13 @@ fn a_rollback_names_the_pod_that_blocks_a_drain() {
     let ran = kup.run("rollback --yes").exits(6);
     assert!(ran.stdout.contains(" w2 waits uncordon: pod default/db-"), "{}", ran.stdout);
     let reason = "w2 uncordon cannot be undone: timed out after 15m, waiting for pod default/db-";
-    let status = kup.run("status").exits(0).prints(reason).prints("PDB default/db has no pod to spare");
+    let status = kup.run("status").exits(0).prints(reason).prints("PDB default/db allows no disruptions");
     let status = status.prints("failed: w2; lost: w3\n");
-    status.prints("\ncordoned by this run: w2\nhalf undone: w2\nnot rolled back yet: 1 node\n");
+    status.prints("\ncordoned by this run: w2\npartly undone: w2\nnot rolled back yet: 1 node\n");
     kup.run("why w1").exits(0).prints("w1 is not rolled back yet\n  <- w2 cannot be undone\n");
     // The undo of w3 cannot succeed again, because w3 has left the cluster. The files of the playbook are not the cause.
     let again = kup.run("rollback --yes").exits(6);
-    assert!(!again.stderr.contains("does not succeed again"), "{}", again.stderr);
+    assert!(!again.stderr.contains("failed on replay"), "{}", again.stderr);
 }
 
 #[test]
@@ -375,7 +377,7 @@ fn nodes_leave_a_rebuilt_cluster_at_the_same_moment_of_the_run() {
     // If w3 left before the repeated drain of w2, its pods would have no other node.
     let ran = kup.run("rollback --yes --json");
     assert!(ran.stdout.contains("undo_started"), "{}{}", ran.stdout, ran.stderr);
-    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("failed on replay"), "{}", ran.stderr);
 }
 
 #[test]
@@ -394,7 +396,7 @@ fn a_connection_that_breaks_in_another_command_does_not_change_the_rebuilt_clust
     fs::write(&path, records[..=last].concat()).unwrap();
 
     let ran = kup.run("resume --yes").exits(0);
-    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("failed on replay"), "{}", ran.stderr);
 }
 
 #[test]
@@ -414,8 +416,8 @@ fn a_failed_rollback_names_the_nodes_to_look_at_and_the_next_one_continues() {
     let kup = Kup::new().with("upgrade.kup", upgrade).with("shape.toml", shape);
     let ran = kup.run("run upgrade.kup --yes --sim shape.toml").exits(6);
     let nodes =
-        "\nleft the cluster: a2\ncordoned by this run: a1\nhalf undone: a1\nnot rolled back yet: 1 node\n";
-    ran.says(&format!("{nodes}next: kup rollback {}\n", run_id(&kup))).says("kup.dev/health: ignore");
+        "\nleft the cluster: a2\ncordoned by this run: a1\npartly undone: a1\nnot rolled back yet: 1 node\n";
+    ran.says(&format!("{nodes}next: kup rollback {}\n", run_id(&kup))).says("kup.dev/health=ignore");
     kup.run("status").exits(0).prints(nodes);
     kup.run("why cp1").exits(0).prints("cp1 is not rolled back yet\n  <- a1 cannot be undone\n");
     kup.run("why b1").exits(0).prints("b1 was undone\n");
@@ -434,7 +436,7 @@ fn a_paused_rollback_does_not_suggest_to_leave_a_node_out() {
     kup.run("run many.kup --yes --sim shape.toml").exits(3);
     signalled(&kup, "rollback --yes --json", "undo_failed", "-INT");
     let name = run_id(&kup);
-    let status = kup.run("status").exits(0).prints("state: paused").prints("\nhalf undone: w400\n");
+    let status = kup.run("status").exits(0).prints("state: paused").prints("\npartly undone: w400\n");
     status.prints(&format!("\nnext: kup resume {name}\nnext: kup rollback {name}\n"));
 }
 
@@ -475,7 +477,7 @@ fn a_playbook_can_be_tried_on_hosts_without_a_cluster() {
     let kup = Kup::new().with("db.kup", book);
     kup.run("run db.kup --sim hosts:db1,db2 --yes").exits(0).says("done: 2 changes");
     kup.run("run db.kup --sim hosts:db1,db2 --yes --fault F56@db2").exits(3);
-    kup.run("plan db.kup --sim hosts:db1 --fault F56@db2").exits(2).says("there is no host `db2`");
+    kup.run("plan db.kup --sim hosts:db1 --fault F56@db2").exits(2).says("unknown host `db2`");
     kup.run("plan db.kup --sim hosts:db1 --fault F26@db1").exits(2).says("F26 needs a cluster");
 }
 
@@ -548,8 +550,8 @@ fn an_option_gives_the_answer_of_a_command_and_an_unused_answer_gets_a_warning()
         .with("p.kup", "playbook \"p\"\nstage s { read command \"app --show=version\" on=local }\n");
     let run = |answer| kup.run_args(&["run", "p.kup", "--yes", "--sim", "1+1@v1.33.4", "--answer", answer]);
     let ran = run("app --show=version=2.3.0").exits(0).prints("2.3.0");
-    assert!(!ran.stderr.contains("fits no command"), "{}", ran.stderr);
-    assert_ne!(run("app=2.3.0").says("the answer for `app` fits no command of the plan").code, 0);
+    assert!(!ran.stderr.contains("matches no command"), "{}", ran.stderr);
+    assert_ne!(run("app=2.3.0").says("the answer for `app` matches no command in the plan").code, 0);
     run("app").exits(2).says("`--answer app` has no `=`");
 }
 

@@ -22,7 +22,7 @@ fn a_changed_journal_is_refused_with_the_damaged_position() {
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replacen("\"attempt\":1", "\"attempt\":2", 1)).unwrap();
     for verb in ["status", "show", "resume", "rollback"] {
-        kup.run(&format!("{verb} {run}")).exits(8).says("damaged at byte").says(&run);
+        kup.run(&format!("{verb} {run}")).exits(8).says("corrupt at byte").says(&run);
     }
     // The list still contains the run.
     kup.run("runs").exits(0).prints(&run).prints("unreadable");
@@ -35,7 +35,7 @@ fn a_journal_of_another_run_is_refused() {
     other.run("run up.kup --yes --sim 1+2@v1.33.4 --set target=v1.34.2").exits(0);
     fs::copy(run_dir(&other).join("journal.jsonl"), folder.join("journal.jsonl")).unwrap();
     for verb in ["status", "show", "resume"] {
-        kup.run(&format!("{verb} {run}")).exits(8).says("a journal of another run");
+        kup.run(&format!("{verb} {run}")).exits(8).says("the journal belongs to another run");
     }
 }
 
@@ -45,7 +45,7 @@ fn an_incomplete_last_record_is_ignored_and_reported() {
     let path = folder.join("journal.jsonl");
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..bytes.len() - 20]).unwrap();
-    kup.run(&format!("show {run}")).exits(0).says("do not count");
+    kup.run(&format!("show {run}")).exits(0).says("were ignored");
     kup.run(&format!("status {run}")).exits(0).prints("interrupted");
 }
 
@@ -76,7 +76,10 @@ fn a_run_that_another_kup_process_executes_is_not_changed() {
     let journal = fs::File::open(path.join("journal.jsonl")).unwrap();
     let before = fs::read(path.join("journal.jsonl")).unwrap();
     journal.lock().unwrap();
-    kup.run(&format!("resume {run} --yes")).exits(7).says("another kup works on run").says("kup status");
+    kup.run(&format!("resume {run} --yes"))
+        .exits(7)
+        .says("is in use by another kup process")
+        .says("kup status");
     kup.run(&format!("rollback {run} --yes")).exits(7).says(&run);
     // Looking is always allowed.
     kup.run(&format!("status {run}")).exits(0).prints("state: done");

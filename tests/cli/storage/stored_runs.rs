@@ -25,7 +25,7 @@ fn a_packed_run_can_continue_on_another_machine() {
     let kup = Kup::new().with("app.kup", APP);
     kup.run("run app.kup --yes --sim 1+2@v1.33.4").exits(3);
     let name = run_id(&kup);
-    kup.run(&format!("runs pack {name} run.kuprun")).exits(0).says("continue it on one machine only");
+    kup.run(&format!("runs pack {name} run.kuprun")).exits(0).says("continue the run on one machine only");
     kup.run(&format!("runs pack {name} run.kuprun")).exits(8).says("run.kuprun");
     assert_eq!(mode(kup.path("run.kuprun")), 0o600);
     kup.run("runs unpack run.kuprun").exits(2).says("already exists");
@@ -59,12 +59,12 @@ fn an_invalid_packed_run_is_refused() {
         .with("later", text.replacen("\"v\":1", "\"v\":2", 1))
         .with("text", "hello\nworld\n");
     for (file, why) in [
-        ("short", "its end is missing"),
+        ("short", "it is truncated"),
         ("changed", "does not match its checksum"),
-        ("outside", "the ID of its run is invalid"),
-        ("stranger", "it contains the file `../x.json`"),
-        ("later", "it has version 2"),
-        ("text", "its first line cannot be read"),
+        ("outside", "its run ID is invalid"),
+        ("stranger", "it contains the unexpected file `../x.json`"),
+        ("later", "it has format version 2"),
+        ("text", "its header is unreadable"),
     ] {
         other.run(&format!("runs unpack {file}")).exits(2).says(why);
     }
@@ -96,7 +96,7 @@ fn the_last_of_two_runs_of_one_second_is_known_by_its_plan() {
     // Nothing shows which run is the last one.
     saved(paused, 700);
     for command in ["status", "why", "why w1", "resume --yes", "rollback --yes"] {
-        kup.run(command).exits(2).says(paused).says(done).says("hint: give the ID of the run");
+        kup.run(command).exits(2).says(paused).says(done).says("hint: specify a run ID");
     }
     kup.run(&format!("rollback {paused} --yes")).exits(0);
     kup.run(&format!("status {done}")).exits(0).prints("state: done");

@@ -35,8 +35,8 @@ fn a_control_plane_node_stays_in_service_while_another_one_is_out() {
     let drain = |node: &str, live: &LiveCluster| found("control_plane", &["drain"], "drain", node, live);
     assert_eq!(drain("cp1", &live([OLD; 3], "")), None);
     let conflict = drain("cp1", &live([OLD; 3], "cp3")).unwrap();
-    assert_eq!(conflict.reason, "cp3 is not ready (law one-control-plane-at-a-time)");
-    assert_eq!(conflict.fix, "repair cp3, then: kup resume");
+    assert_eq!(conflict.reason, "cp3 is not ready (safety rule one-control-plane-at-a-time)");
+    assert_eq!(conflict.fix, "repair cp3, then run `kup resume`");
     assert_eq!(drain("cp3", &live([OLD; 3], "cp3")), None, "the broken node itself can be repaired");
     assert_eq!(found("workers", &["drain"], "drain", "w1", &live([OLD; 3], "cp3")), None);
     let allowed = ["allow one-control-plane-at-a-time \"a test cluster\"", "drain"];
@@ -54,12 +54,12 @@ fn an_api_server_counts_with_its_real_version() {
     assert_eq!(law, Law::ControlPlaneFirst);
     assert_eq!(
         reason,
-        "the kubelet of w1 would get v1.34, but the API server of cp2 runs v1.33 (law control-plane-first)"
+        "the kubelet on w1 would move to v1.34, but the API server on cp2 runs v1.33 (safety rule control-plane-first)"
     );
     assert_eq!(install("control_plane", "cp1", &live([NEW, OLD, OLD], "")), None);
     let (law, reason) = install("control_plane", "cp1", &live([OLD, NEW, NEW], "cp1")).unwrap();
     assert_eq!(law, Law::NoSkew);
-    let expected = "the kubelet of cp1 would get v1.34, but the API server of cp1 runs v1.33, and cp1 is not ready (law no-skew)";
+    let expected = "the kubelet on cp1 would move to v1.34, but the API server on cp1 runs v1.33, and cp1 is not ready (safety rule no-skew)";
     assert_eq!(reason, expected);
 }
 
@@ -92,7 +92,7 @@ fn an_undo_restores_no_api_server_that_is_older_than_a_kubelet() {
     let conflict = own_undo_conflict(&upgrade, Some(33), &with_kubelet(34)).unwrap();
     assert_eq!(
         conflict.reason,
-        "the API server of cp1 would get v1.33, but the kubelet of w2 runs v1.34 (law no-skew)"
+        "the API server on cp1 would move to v1.33, but the kubelet on w2 runs v1.34 (safety rule no-skew)"
     );
 }
 
@@ -154,11 +154,12 @@ fn failed_workers_use_places_of_a_batch() {
         |taken: usize, failed: &[&str]| judged(Places { batch: Some(3), taken, failed: failed.to_vec() });
     assert_eq!(found(3, &[]), None);
     assert_eq!(found(2, &["w4"]), None);
-    let reason = "w4 is not ready, and `batch` allows 3 out of service (law budget)";
+    let reason = "w4 is NotReady, and `batch` allows only 3 out of service (safety rule budget)";
     assert_eq!(found(3, &["w4"]).as_deref(), Some(reason));
-    let reason = "w3 and 1 more are not ready, and `batch` allows 3 out of service (law budget)";
+    let reason = "w3 and 1 more are NotReady, and `batch` allows only 3 out of service (safety rule budget)";
     assert_eq!(found(2, &["w3", "w4"]).as_deref(), Some(reason));
-    let reason = "w4 is not ready, and without an `each`, only one worker may be out of service (law budget)";
+    let reason =
+        "w4 is NotReady, and without an `each`, only one worker may be out of service (safety rule budget)";
     let without_each = judged(Places { batch: None, taken: 1, failed: vec!["w4"] });
     assert_eq!(without_each.as_deref(), Some(reason));
 }

@@ -28,7 +28,7 @@ fn an_undo_block_finds_its_node_uncordoned() {
     let stages = each("workers", &["drain", &reboots, WITHOUT_DRAIN]);
     let cluster = cluster(OLD, OLD);
     let found = violations(&planned(&cluster, &stages, &[]), &cluster).remove(0);
-    assert_eq!(found.text, "in a rollback, `reboot` can run on w1 after the node is uncordoned");
+    assert_eq!(found.text, "during a rollback, `reboot` can run on w1 after the node is uncordoned");
     assert_eq!(found.schedule, ["w1: run command do", "w1: uncordon", "w1: reboot always=true (undo)"]);
     assert!(found.fix.contains("`uncordon { undo { drain } }`"), "{}", found.fix);
     assert_eq!(on_workers(&["drain", &reboots, "uncordon { undo { drain } }"]), NONE);

@@ -184,7 +184,7 @@ fn a_node_that_does_not_exist_is_found_once_for_all_lanes() {
     let program = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]);
     let findings = crate::plan::build(&program, &inventory(1, 3), &[version("v1.34.2")]).expect_err("no w9");
     assert_eq!(findings.len(), 1);
-    assert_eq!((findings[0].code, findings[0].message.as_str()), ("K0603", "there is no node `w9`"));
+    assert_eq!((findings[0].code, findings[0].message.as_str()), ("K0603", "unknown node `w9`"));
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_command_cannot_contain_a_fact_that_its_node_does_not_have() {
     assert_eq!(findings.len(), 1, "once for all lanes");
     assert_eq!(
         (findings[0].code, findings[0].message.as_str()),
-        ("K0610", "the node has no known `apiserver`")
+        ("K0610", "the node's `apiserver` is unknown")
     );
 }
 

@@ -24,9 +24,9 @@ fn a_second_run_on_an_upgraded_cluster_has_no_work() {
     assert!(!plan.has_work());
     let why = |key| plan.step(id(&plan, key)).work.clone();
     assert_eq!(why("preflight/check-nodes-ready"), Work::Done("5 nodes ready".into()));
-    assert_eq!(why("backup/etcd-snapshot"), Work::Unused("nothing after it needs snapshot(cluster)".into()));
-    assert_eq!(why("workers/w2/wait-healthy"), Work::Unused("nothing before it changes w2".into()));
-    assert_eq!(why("validate/wait-healthy"), Work::Unused("nothing before it changes anything".into()));
+    assert_eq!(why("backup/etcd-snapshot"), Work::Unused("no later step needs snapshot(cluster)".into()));
+    assert_eq!(why("workers/w2/wait-healthy"), Work::Unused("no earlier step changes w2".into()));
+    assert_eq!(why("validate/wait-healthy"), Work::Unused("no earlier step changes anything".into()));
     assert_eq!(why("workers/w2/uncordon"), Work::Done("is v1.34.2".into()));
 }
 
@@ -262,7 +262,7 @@ fn a_check_that_fails_now_is_reported_even_after_a_change_unless_it_waits_for_an
         assert_eq!(plan.fails_now.contains(&check), is_reported);
         assert_eq!(ignored.contains(&check), !is_reported);
         let shown = show(&plan, &inventory(1, 1));
-        let line = "? check nodes ready  fails now, and runs again here\n";
+        let line = "? check nodes ready  currently fails; checked again at this point\n";
         assert_eq!(shown.contains(line), is_reported, "{shown}");
     }
 }

@@ -111,17 +111,17 @@ fn a_cluster_that_is_upgraded_already() {
               = check nodes ready  5 nodes ready
 
             backup
-              - etcd snapshot  nothing after it needs snapshot(cluster)
+              - etcd snapshot  no later step needs snapshot(cluster)
 
             control_plane
               1 lane, one at a time
               cp1
                 = install kubeadm version=v1.34.2   is v1.34.2
                 = kubeadm upgrade apply to=v1.34.2  is v1.34.2
-                - drain                             nothing after it needs drained(cp1)
+                - drain                             no later step needs drained(cp1)
                 = install kubelet version=v1.34.2   is v1.34.2
                 = restart kubelet                   is v1.34.2
-                - wait healthy                      nothing before it changes cp1
+                - wait healthy                      no earlier step changes cp1
                 = uncordon                          is v1.34.2
 
             workers
@@ -130,15 +130,15 @@ fn a_cluster_that_is_upgraded_already() {
                 upgrade worker
                   = install kubeadm version=v1.34.2  is v1.34.2
                   = kubeadm upgrade node             is v1.34.2
-                  - drain                            nothing after it needs drained(w1)
+                  - drain                            no later step needs drained(w1)
                   = install kubelet version=v1.34.2  is v1.34.2
                   = restart kubelet                  is v1.34.2
-                  - wait healthy                     nothing before it changes w1
+                  - wait healthy                     no earlier step changes w1
                   = uncordon                         is v1.34.2
               w2: as w1
 
             validate
-              - wait healthy cluster  nothing before it changes anything
+              - wait healthy cluster  no earlier step changes anything
 
             0 changes, 0 to look, 16 done already, 8 not needed
         "#]],

@@ -108,7 +108,7 @@ fn a_hook_that_says_stop_holds_the_run_and_is_asked_again_by_a_resumed_one() {
     driver.hook(1, HookEnd::Stopped("not now".into()));
     assert_eq!(driver.asked(), ["start n2/s 1"]);
     driver.answer("n2/s", |s, a| Input::Done(s, a, Value::None.into()));
-    assert_eq!(driver.paused(), "`on node started` says stop: not now");
+    assert_eq!(driver.paused(), "`on node started` stopped the run: not now");
     let mut driver = driver.restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
     assert_eq!(driver.asked(), ["hook 1 node started"]);
@@ -202,7 +202,7 @@ fn a_stop_after_a_failure_pauses_the_run_instead_of_a_rollback_or_an_abort() {
         let mut driver = fail_b(with_failure_hook(on_failure));
         assert_eq!(driver.asked(), ["hook 1 step failed"]);
         driver.hook(1, HookEnd::Stopped("look first".into()));
-        assert_eq!(driver.paused(), "`on step failed` says stop: look first");
+        assert_eq!(driver.paused(), "`on step failed` stopped the run: look first");
         assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
         assert_eq!(driver.asked(), [""; 0]);
     }
@@ -239,7 +239,7 @@ fn a_hook_of_a_failure_is_called_again_after_a_crash_and_can_still_pause_the_run
         "the rollback waits for the hook, and `b` is not retried"
     );
     driver.hook(1, HookEnd::Stopped("look first".into()));
-    assert_eq!(driver.paused(), "`on step failed` says stop: look first");
+    assert_eq!(driver.paused(), "`on step failed` stopped the run: look first");
 }
 
 #[test]

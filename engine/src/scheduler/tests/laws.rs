@@ -72,7 +72,7 @@ fn a_control_plane_node_waits_until_the_other_one_is_back() {
     driver.start("drain");
     assert_eq!(driver.asked(), ["read cluster"]);
     answer(&mut driver, without(&["cp2"]));
-    let reason = "cp2 is not ready (law one-control-plane-at-a-time)";
+    let reason = "cp2 is not ready (safety rule one-control-plane-at-a-time)";
     assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     assert!(driver.asked().is_empty());
     driver.tick();
@@ -114,7 +114,7 @@ fn a_run_that_can_only_wait_pauses_and_a_resumed_run_looks_again() {
     assert_eq!(driver.now, 5 * 60 * 1000);
     assert_eq!(
         driver.paused(),
-        "`drain` cannot start: cp2 is not ready (law one-control-plane-at-a-time); repair cp2, then: kup resume"
+        "`drain` cannot start: cp2 is not ready (safety rule one-control-plane-at-a-time); repair cp2, then run `kup resume`"
     );
     let mut driver = driver.restarted();
     start(&mut driver);
@@ -198,8 +198,8 @@ fn a_kubelet_that_waits_for_its_api_server_names_the_skipped_upgrade() {
         Some(cluster)
     };
     for (is_skipped, fix) in [
-        (true, "`upgrade` was skipped: do its work on cp1 yourself (`kubeadm upgrade node`)"),
-        (false, "find out what has changed cp1, and repair it"),
+        (true, "`upgrade` was skipped: perform `kubeadm upgrade node` on cp1 manually"),
+        (false, "find out what changed cp1 and fix it"),
     ] {
         let mut driver = started(&[upgrade.clone(), install.clone()]);
         driver.start("upgrade");
@@ -217,8 +217,11 @@ fn a_kubelet_that_waits_for_its_api_server_names_the_skipped_upgrade() {
                 driver.tick();
             }
         }
-        let reason = "the kubelet of cp1 would get v1.34, but the API server of cp1 runs v1.33 (law no-skew)";
-        assert_eq!(driver.paused(), format!("`install` cannot start: {reason}; {fix}, then: kup resume"));
+        let reason = "the kubelet on cp1 would move to v1.34, but the API server on cp1 runs v1.33 (safety rule no-skew)";
+        assert_eq!(
+            driver.paused(),
+            format!("`install` cannot start: {reason}; {fix}, then run `kup resume`")
+        );
     }
 }
 
@@ -286,7 +289,7 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
         })
     };
     for (next, key, limit) in [
-        (Element::Each(others, vec![1], 0, 0), "w2/drain", "`batch` allows 1 out of service"),
+        (Element::Each(others, vec![1], 0, 0), "w2/drain", "`batch` allows only 1 out of service"),
         (alone, "reboot", "without an `each`, only one worker may be out of service"),
     ] {
         let mut driver = started(&[upgraded_before(), drain_w1(), next]);
@@ -298,7 +301,7 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
         driver.now = 30_000;
         driver.start(key);
         answer(&mut driver, without(&["w1", "w4"]));
-        let reason = format!("w1 is not ready, and {limit} (law budget)");
+        let reason = format!("w1 is NotReady, and {limit} (safety rule budget)");
         assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     }
 }
@@ -444,7 +447,7 @@ fn a_node_that_is_in_service_again_needs_a_place_again() {
     // w2 has failed, and a person has uncordoned w1 because of this.
     let cluster = LiveCluster { schedulable: ["w1".to_string()].into(), ..without(&["w2"]).unwrap() };
     answer(&mut driver, Some(cluster));
-    let reason = "w2 is not ready, and `batch` allows 1 out of service (law budget)";
+    let reason = "w2 is NotReady, and `batch` allows only 1 out of service (safety rule budget)";
     assert!(matches!(driver.last(), Event::StepWaiting { reason: found, .. } if **found == *reason));
     driver.tick();
     answer(&mut driver, without(&["w2"]));
@@ -456,7 +459,7 @@ fn a_drain_that_was_left_out_is_repeated_only_if_the_node_was_drained_before_the
     let [_, install, uncordon] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
         step.ensures = vec!["drained(w1)".into()];
-        step.work = Work::NotNeeded("nothing after it needs drained(w1)".to_string());
+        step.work = Work::NotNeeded("no later step needs drained(w1)".to_string());
     });
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("install");
@@ -487,7 +490,7 @@ fn a_node_that_was_drained_before_the_run_and_again_in_it_is_uncordoned() {
     let [_, install, _] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
         step.ensures = vec!["drained(w1)".into()];
-        step.work = Work::NotNeeded("nothing after it needs drained(w1)".to_string());
+        step.work = Work::NotNeeded("no later step needs drained(w1)".to_string());
     });
     let uncordon = Element::Step("uncordon", |step| {
         step.ends = vec!["drained(w1)".into()];

@@ -156,7 +156,7 @@ fn a_node_goes_back_to_its_last_step_without_an_undo_and_returns_to_service() {
     assert_eq!(driver.scheduler.failed_nodes_that_can_go_back(), ["n2"]);
     driver.put(roll_back("n2"));
     assert_eq!(driver.undo_all(), "n2/install n2/drain n2/leave");
-    assert_eq!(driver.paused(), "n2 is rolled back; `work` stays");
+    assert_eq!(driver.paused(), "n2 was rolled back, except for `work`");
     assert_eq!(driver.scheduler.rolled_back_nodes(), ["n2"]);
     assert!(!driver.scheduler.can_roll_back_node("n2"));
 
@@ -245,7 +245,7 @@ fn a_node_that_is_not_healthy_stays_cordoned() {
     driver.answer("n2/drain", |s, a| Input::StaysCordoned(s, a, Failure::last("n2 is sick")));
     assert_eq!(
         driver.paused(),
-        "the rollback of n2 is not complete; `n2/drain` could not be undone: n2 is sick"
+        "the rollback of n2 is incomplete; `n2/drain` could not be undone: n2 is sick"
     );
     driver.put(roll_back("n2"));
     assert_eq!(driver.undo_all(), "n2/drain n2/leave");
@@ -336,5 +336,9 @@ fn two_signals_during_a_restart_leave_no_server_stopped() {
     driver.answer("n1/restart", |s, a| Input::Failed(s, a, Failure::unknown("the connection is lost")));
     answer_with(&mut driver, Severity::Member);
     assert_eq!(driver.undo_all(), "n1/install");
-    assert!(driver.paused().ends_with("so the servers of n1 run"), "{}", driver.paused());
+    assert!(
+        driver.paused().ends_with("so the control plane components on n1 are running"),
+        "{}",
+        driver.paused()
+    );
 }

@@ -274,7 +274,7 @@ fn what_was_to_be_done_on_a_node_that_is_gone_is_left_out_and_the_rest_goes_on()
         driver.ok(step);
     }
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
-    let skipped = |e: &Event| matches!(e, Event::StepSkipped { reason: why, .. } if why == "skipped by kup: w1 is gone from the cluster");
+    let skipped = |e: &Event| matches!(e, Event::StepSkipped { reason: why, .. } if why == "skipped by kup: w1 is no longer in the cluster");
     assert_eq!(driver.journal.iter().filter(|(_, e)| skipped(e)).count(), 2);
 }
 

@@ -77,7 +77,7 @@ fn what_fails_everywhere_and_ends_well_nowhere_is_not_tried_again_for_each_node(
     // were allowed.
     assert!((31..=48).contains(&attempts), "{attempts}");
     let why = driver.paused();
-    assert!(why.contains("no route; not retried: 31 attempts of other steps have failed in a row"), "{why}");
+    assert!(why.contains("no route; not retried, because other steps failed 31 times in a row"), "{why}");
     // The budget starts again after a resume, because the user has looked at the problem.
     let mut driver = driver.restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });

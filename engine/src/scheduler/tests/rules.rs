@@ -382,7 +382,7 @@ fn lanes_go_on_within_the_failure_budget_and_a_failed_one_keeps_its_place() {
 fn a_pause_names_the_batch_only_if_a_larger_one_would_let_other_lanes_start() {
     let full = |who: &str, size: usize| {
         let help = "fix the cause and run `kup resume`, or use a larger `batch` for workers in a new run";
-        format!("{who} in the batch of {size}, so no other node can start; {help}")
+        format!("{who} against the batch size of {size}, so no other node can start; {help}")
     };
     let paused = |elements: &[Element], failed: &[&str]| {
         let mut driver = TestDriver::started(&plan(OnFailure::Continue(3), elements));
@@ -395,18 +395,18 @@ fn a_pause_names_the_batch_only_if_a_larger_one_would_let_other_lanes_start() {
     };
     let each =
         |batch, canary| Element::Each(lanes(&["w1", "w2", "w3"], &[step("x")]), vec![batch], canary, 0);
-    assert_eq!(paused(&[each(1, 0)], &["w1/x"]), full("`w1` failed and keeps its place", 1));
-    let two = full("2 lanes failed, `w1` first, and keep their places", 2);
+    assert_eq!(paused(&[each(1, 0)], &["w1/x"]), full("`w1` failed and still counts", 1));
+    let two = full("`w1` and 1 more failed and still count", 2);
     assert_eq!(paused(&[each(2, 0)], &["w1/x", "w2/x"]), two);
     // The lane of a zone keeps its place because of its node.
     let nodes = Element::Each(lanes(&["w1"], &[step("x")]), vec![1], 0, 0);
     let zones = Element::Each(lanes(&["a", "b"], &[nodes]), vec![1], 0, 0);
-    assert_eq!(paused(&[zones], &["a/w1/x"]), full("`a` failed and keeps its place", 1));
+    assert_eq!(paused(&[zones], &["a/w1/x"]), full("`a` failed and still counts", 1));
     // The other lanes wait for the canary, whatever the size of the batch is.
     assert_eq!(paused(&[each(1, 1)], &["w1/x"]), "`w1` failed, and no other step can start");
     // No other lane is left.
     let all = ["w1/x", "w2/x", "w3/x"];
-    assert_eq!(paused(&[each(3, 0)], &all), "3 lanes failed, `w1` first, and no other step can start");
+    assert_eq!(paused(&[each(3, 0)], &all), "`w1` and 2 more failed, and no other step can start");
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn a_failure_above_the_budget_pauses() {
     driver.start("w3/x");
     driver.back("w1/x");
     driver.back("w2/x");
-    assert_eq!(driver.paused(), "`w2/x` failed: broken; 2 lanes have failed, the playbook allows 1");
+    assert_eq!(driver.paused(), "`w2/x` failed: broken; 2 failed so far, and the playbook allows 1");
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn without_an_answer_the_run_pauses_and_asks_again_later() {
     let mut driver = started();
     answer(&mut driver, "db1", Ok(true));
     answer(&mut driver, "db2", Err(Failure::last("exit code 7").with_output("no route")));
-    let reason = "the order is unknown, because `leads` of `db2` failed: exit code 7: no route";
+    let reason = "cannot determine the order, because `leads` for `db2` failed: exit code 7: no route";
     let pauses = |event: &Event| matches!(event, Event::RunPaused { reason: found } if found == reason);
     assert!(driver.journal.iter().any(|(_, event)| pauses(event)), "{:?}", driver.journal);
     let mut driver = driver.restarted();

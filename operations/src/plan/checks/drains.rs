@@ -256,13 +256,13 @@ mod tests {
         };
         let full = "all nodes are full";
         for (shortages, cost) in [
-            (vec![short(3, full, ""), short(1, full, "")], "1 of 4 pods until the node is back"),
-            (vec![short(0, full, "w0")], "0 of 4 pods until you uncordon w0"),
-            (vec![short(0, "", "")], "0 of 4 pods until a replacement starts"),
+            (vec![short(3, full, ""), short(1, full, "")], "1 of 4 replicas until the node is back"),
+            (vec![short(0, full, "w0")], "0 of 4 replicas until you uncordon w0"),
+            (vec![short(0, "", "")], "0 of 4 replicas until a replacement starts"),
         ] {
             let forecast = forecast(shortages);
             let fix = format!(
-                "`kubectl patch pdb web`, and undo this after the run. After that change, shop/web has {cost}"
+                "`kubectl patch pdb web`, and undo this after the run. After that change, shop/web runs {cost}"
             );
             assert_eq!(*super::blocked(&forecast, &[])[0].fix, fix);
         }
@@ -280,8 +280,8 @@ mod tests {
         let forecast = PlanForecast { drains, ..PlanForecast::default() };
         assert_eq!(slow_lines(&forecast), ["w1: budget shop/db needs 2 of its 3 pods"]);
         let expected = [
-            "drain of w2, w4: it cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
-             To do: `kubectl patch pdb web`, and undo this after the run",
+            "drain of w2, w4: cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
+             Fix: `kubectl patch pdb web`, and undo this after the run",
         ];
         assert_eq!(blocked(&forecast, &[]).iter().map(Reason::line).collect::<Vec<String>>(), expected);
     }

@@ -26,23 +26,23 @@ const FEWER_PODS: &[FaultKind] = &[
 
 /// Texts that a correct reason can contain instead of the node of the fault.
 const SIGNS: [(&[FaultKind], &str); 14] = [
-    (&[FaultKind::Corefile], "the configuration of CoreDNS"),
+    (&[FaultKind::Corefile], "the CoreDNS configuration"),
     (&[FaultKind::FullEtcd], "NOSPACE"),
     (&[FaultKind::FullEtcd], "database space exceeded"),
     (&[FaultKind::OldNode], "skips v1."),
     // This names a worker, whose kubelet is newer than the old API server.
-    (&[FaultKind::OldNode], "newer than the apiserver, which is v1."),
+    (&[FaultKind::OldNode], "newer than the API server (v1."),
     (&[FaultKind::OldAddon], "cert-manager"),
     (&[FaultKind::ApiService], "v1beta1.metrics.k8s.io"),
     (&[FaultKind::LostApi], "v1beta1.custom.metrics.k8s.io"),
-    (&[FaultKind::LostServices], "the Service of the API"),
+    (&[FaultKind::LostServices], "the `kubernetes` Service"),
     (&[FaultKind::IdleScheduler], "scheduler"),
     (&[FaultKind::RemovedApi], "Deprecated API usage"),
     // A client does not know which API server has answered.
     (&[FaultKind::ShortCertificates], "certificate expired"),
-    (NO_ROOM, "no node takes it"),
+    (NO_ROOM, "it is unschedulable"),
     // `wait workloads` compares the numbers of ready pods. It names one pod, which can be on another node.
-    (FEWER_PODS, "pods are ready, "),
+    (FEWER_PODS, "pods are ready (was "),
 ];
 
 /// Returns whether the reason for a stop names a fault.
@@ -78,7 +78,7 @@ fn a_reason_names_a_node_or_what_is_broken() {
     let is_named = |fault: &str, reason: &str| is_named(&Fault::parse(fault).unwrap(), reason);
     assert!(is_named("F32@w1", "webhook policy-w1.shop.io has no ready endpoint"));
     assert!(!is_named("F32@w1", "cannot reach w10"));
-    assert!(is_named("F09@w1", "kubeadm cannot migrate the configuration of CoreDNS on cp1"));
+    assert!(is_named("F09@w1", "kubeadm cannot migrate the CoreDNS configuration on cp1"));
     assert!(!is_named("F09@w1", "CoreDNS: 1 of 2 pods are available"));
     let expired = "cannot list the nodes: invalid peer certificate: certificate expired";
     assert!(is_named("F38@cp1", expired) && !is_named("F53@cp1", expired));
@@ -87,15 +87,15 @@ fn a_reason_names_a_node_or_what_is_broken() {
 #[test]
 fn a_reason_can_be_what_a_fault_does_to_other_nodes() {
     let is_named = |fault: &str, reason: &str| is_named(&Fault::parse(fault).unwrap(), reason);
-    let kubelet = "the kubelet of w1 is v1.32.4, newer than the apiserver, which is v1.31.14";
+    let kubelet = "kubelet on w1 is v1.32.4, newer than the API server (v1.31.14)";
     assert!(is_named("F07@cp3", kubelet));
     assert!(!is_named("F07@w2", kubelet), "it has no API server");
     assert!(!is_named("F18@w2", kubelet));
     let skipped = "v1.32.13 to v1.34.2 skips v1.33";
     assert!(is_named("F07@cp1", skipped) && !is_named("F07@w1", skipped));
-    let pods = "Deployment shop/web: 0 of 4 pods are ready, 4 of 4 before";
+    let pods = "Deployment shop/web: 0 of 4 pods are ready (was 4 of 4)";
     assert!(is_named("F57@w1", pods) && is_named("F52@w1", pods));
     assert!(!is_named("F41@w1", pods), "it is only a reboot");
-    let pending = "pod shop/web-1 is not Ready <- no node takes it: 0/4 nodes are available";
+    let pending = "pod shop/web-1 is not Ready <- it is unschedulable: 0/4 nodes are available";
     assert!(is_named("F63@w2", pending) && !is_named("F52@w2", pending));
 }

@@ -174,11 +174,11 @@ mod tests {
     #[test]
     fn mistakes_are_reported() {
         for (text, why) in [
-            ("[alertmanager]\nurl = \"a:9093\"", "looks like http://"),
+            ("[alertmanager]\nurl = \"a:9093\"", "must look like http://"),
             ("[alertmanager]\nurl = \"http://a\"\nlabel = \"a-b\"", "`a-b` is not a valid label name"),
             ("[alertmanager]\nurl = \"http://a\"\nlabels = \"a\"", "unknown field `labels`"),
-            ("[owners]\nshop = \"b\"", "the address of `shop`"),
-            ("[owners]\nshop = 1", "`shop` is neither a text"),
+            ("[owners]\nshop = \"b\"", "the URL for `shop`"),
+            ("[owners]\nshop = 1", "`shop` must be a string"),
         ] {
             let error = read(text, true).unwrap_err();
             assert!(error.message.contains(why), "{text}: {error:?}");

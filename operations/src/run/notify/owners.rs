@@ -222,7 +222,7 @@ mod tests {
             assert_eq!(addresses, ["POST http://hooks/a"; 2], "the first one failed");
             let body: serde_json::Value = serde_json::from_str(&requests[1].1).unwrap();
             let text = body["text"].as_str().unwrap();
-            for piece in ["kup drains node w2 now", " of namespace shop to", " This takes ", "Run r1: p"] {
+            for piece in ["kup is draining node w2", " in namespace shop to", " This takes ", "Run r1: p"] {
                 assert!(text.contains(piece), "no `{piece}`: {text}");
             }
             // A slow server does not delay the drain for long.

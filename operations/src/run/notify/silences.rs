@@ -298,7 +298,7 @@ mod tests {
         let mut server = Arc::new(Fake::default()).server(tokio::time::Instant::now());
         server.alertmanager.authorization = Some(login);
         server.http = Arc::new(Refusing);
-        assert_eq!(server.find("w1").await, Err("the status is 401: unknown: ***".to_string()));
+        assert_eq!(server.find("w1").await, Err("HTTP status 401: unknown: ***".to_string()));
     }
 
     fn nodes(names: &[&str]) -> BTreeSet<String> {

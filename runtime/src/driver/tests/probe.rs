@@ -54,8 +54,8 @@ async fn the_world_is_asked_by_many_but_each_node_by_few() {
         Err(failure) => failure.message.clone(),
     };
     assert_eq!(said("n0/1"), "done");
-    assert_eq!(said("n1/1"), "no answer within 10m");
-    assert_eq!(said("n1/2"), "a bug in kup: no such pod");
+    assert_eq!(said("n1/1"), "no response within 10m");
+    assert_eq!(said("n1/2"), "internal error: no such pod");
     let (_, _, most, most_of_one) = *crowd.0.lock().unwrap();
     assert!((60..=66).contains(&most) && most_of_one <= 10, "{most} {most_of_one}");
 }

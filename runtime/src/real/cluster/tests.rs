@@ -26,7 +26,7 @@ async fn message(text: &str, context: Option<&str>) -> String {
 async fn what_is_wrong_with_a_kubeconfig_is_told() {
     let missing = connect(&Connect { kubeconfig: Some("/nowhere".into()), context: None }).await;
     assert!(missing.err().unwrap().to_string().starts_with("no kubeconfig: `/nowhere` does not exist\n"));
-    let text = "no context `c` in the kubeconfig\nhint: choose one with `--context`: `a`, `b`";
+    let text = "context `c` not found in the kubeconfig\nhint: choose one with `--context`: `a`, `b`";
     assert_eq!(message(TWO, Some("c")).await, text);
     for empty in ["", "apiVersion: v1\nkind: Config\n"] {
         assert!(message(empty, None).await.starts_with("the kubeconfig has no contexts\nhint: "));
@@ -60,7 +60,7 @@ async fn bytes_that_are_no_text_are_no_kubeconfig() {
 #[tokio::test]
 async fn a_broken_kubeconfig_is_not_quoted() {
     let text = message("users:\n- name: ann\n  user: { token: hunter2\n", None).await;
-    assert!(text.contains("it is not YAML at line") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("invalid YAML at line") && !text.contains("hunter2"), "{text}");
     let odd =
         TWO.replace("cluster: one", "cluster: one, user: ann") + "users: [{ name: ann, user: hunter2 }]\n";
     assert!(with(&odd, None).await.is_ok(), "a user who is only a word has no credential");
@@ -69,7 +69,7 @@ async fn a_broken_kubeconfig_is_not_quoted() {
 #[tokio::test]
 async fn an_api_that_is_not_there_is_told_with_its_address() {
     let text = with(TWO, None).await.unwrap().reach().await.unwrap_err().to_string();
-    assert!(text.starts_with("cannot reach the API at http://127.0.0.1:1: "), "{text}");
+    assert!(text.starts_with("cannot reach the API server at http://127.0.0.1:1: "), "{text}");
     assert!(text.contains("onnection refused\nhint: "), "no layers and numbers: {text}");
     assert!(!text.contains("ServiceError"), "{text}");
 }
@@ -119,7 +119,7 @@ async fn a_silent_api_does_not_hold_a_call_for_ever() {
     let client = kube::Client::try_from(kube::Config::new(server.parse().unwrap())).unwrap();
     let request = Request::get("/version").body(Body::empty()).unwrap();
     let error = renewal::send_within(Duration::from_millis(200), &client, request).await.unwrap_err();
-    assert!(error.to_string().contains("no answer to GET /version"), "{error}");
+    assert!(error.to_string().contains("no response to GET /version"), "{error}");
     assert!(held.await.unwrap().is_ok());
 }
 

@@ -283,7 +283,7 @@ mod tests {
         }
         let mut fed = Command::read(["Get-Item"]);
         fed.stdin = b"x".to_vec();
-        assert!(line(&fed).unwrap_err().to_string().contains("no standard input"));
+        assert!(line(&fed).unwrap_err().to_string().contains("do not support standard input"));
         assert!(line(&Command::read(["Get-Item"]).with_env("1", "x")).is_err());
         let long = "x".repeat(4000);
         assert!(line(&Command::read(["a.exe", &long])).unwrap_err().to_string().contains("too long"));

@@ -358,7 +358,7 @@ mod tests {
             s.fails("cp2", "kubeadm upgrade apply v1.34.4 --yes", 1, "Such an upgrade is not supported")
                 .await;
             s.fails("cp1", "kubeadm upgrade apply v1.34.4", 1, "won't proceed").await;
-            s.fails("cp1", "kubeadm upgrade node --dry-run", 64, "the simulation does not know").await;
+            s.fails("cp1", "kubeadm upgrade node --dry-run", 64, "the simulator does not support").await;
         });
     }
 

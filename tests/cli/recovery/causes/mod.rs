@@ -153,7 +153,7 @@ fn a_run_gets_past_the_other_faults() {
 fn kup_why_ends_with_the_line_of_the_log_also_if_the_run_has_continued() {
     let kup = Kup::new();
     let run = "upgrade v1.37.3 --sim 1+3@v1.36.8 --set failures=1 --set batch=2 --fault F23@w2 --with std/chat --yes";
-    let cause = "<- its last error: failed to parse kubelet flag: unknown flag: --pod-infra-container-image";
+    let cause = "<- last error: failed to parse kubelet flag: unknown flag: --pod-infra-container-image";
     let ran = kup.run(run).exits(3).says(cause);
     let message =
         ran.stdout.lines().find(|line| line.contains("kup waits: `workers/w2` failed, and no other"));
