@@ -106,7 +106,9 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 pub(super) fn needed(Node { name, control_plane, outside_cluster, .. }: &Node) -> InventoryError {
     let mut hint = "`--without` only applies to workers; fix the node first".to_string();
     if *control_plane && !outside_cluster {
-        hint += &format!(", or replace it: `kup run std/node-replace --set old={name} --set gone=true`");
+        hint += &format!(
+            ", or replace it, which rules out a control plane downgrade: `kup run std/node-replace --set old={name} --set gone=true`"
+        );
     }
     with_hint(&format!("node `{name}` cannot be excluded: the other nodes depend on it"), &hint)
 }

@@ -95,7 +95,7 @@ impl fmt::Display for Leftover {
                 format!("cordoned by run {run} (with {})", marks.join(", "))
             }
             Leftover::After(after) => {
-                format!("{} ran its `before` block, but not its `after` block", after.attachment)
+                format!("{} ran its `before` block but not its `after` block", after.attachment)
             }
         };
         f.write_str(&failure::printable(&text))

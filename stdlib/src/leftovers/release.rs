@@ -82,7 +82,7 @@ impl Action for ReleaseLeftovers {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let Found { leftovers, unseen } = Found::of(cx).await?;
         if !leftovers.is_empty() {
-            return Ok(needs(describe(&leftovers), "returned"));
+            return Ok(needs(describe(&leftovers), "cleaned up"));
         }
         // `check leftovers` warns of this host.
         Ok(done(if unseen.is_some() { "no leftovers in the API" } else { "no leftovers" }))
