@@ -211,7 +211,7 @@ mod tests {
         findings.note("one CoreDNS".into());
         assert_eq!(
             findings.conclude("all well".into(), "upgrade it").unwrap(),
-            "all well; note: one CoreDNS; warning: w1, w2: containerd 1.7 is old. To do: upgrade it"
+            "all well; note: one CoreDNS; warning: w1, w2: containerd 1.7 is old. Fix: upgrade it"
         );
     }
 
@@ -226,14 +226,14 @@ mod tests {
         };
         assert_eq!(
             found(false).conclude("all well".into(), "upgrade it").unwrap(),
-            "all well; warning: w1: containerd 1.7 is old; warning: w2: containerd 1.6 is old. To do: upgrade it; \
-             warning: w1: kernel 4.19. To do: upgrade the kernel"
+            "all well; warning: w1: containerd 1.7 is old; warning: w2: containerd 1.6 is old. Fix: upgrade it; \
+             warning: w1: kernel 4.19. Fix: upgrade the kernel"
         );
         let failure = found(true).conclude("all well".into(), "upgrade it").unwrap_err();
         assert_eq!(failure.hint, "upgrade it", "a warning has no part in the hint about what forbids it");
         assert_eq!(
             failure.output,
-            "warning: w1: containerd 1.7 is old\nwarning: w1: kernel 4.19. To do: upgrade the kernel"
+            "warning: w1: containerd 1.7 is old\nwarning: w1: kernel 4.19. Fix: upgrade the kernel"
         );
     }
 

@@ -60,7 +60,7 @@ fn the_upgrade_ends_with_a_corrected_manifest() {
     let kup = paused("--fault F82@cp1 --fault F82@w1 --fault F82@w2");
     kup.run("rollback --yes").exits(4).says("--step apply-manifest");
     kup.run("rollback --step cp1/drain --yes").exits(4).says("cannot be undone alone");
-    kup.run(UNDO).exits(0).prints("is undone");
+    kup.run(UNDO).exits(0).prints("was undone");
     kup.run(UNDO).exits(0).says("already undone");
 
     std::fs::write(kup.path("cni.yaml"), BROKEN.replace("FLANNELD_IFACE", "POD_NAME")).unwrap();
@@ -82,7 +82,7 @@ fn the_upgrade_ends_without_a_manifest_that_breaks_one_node() {
 #[test]
 fn a_resume_says_that_a_correction_needs_the_undo() {
     let kup = paused("--fault F82@w1").with("cni.yaml", BROKEN.replace("eth1", "eth2"));
-    kup.run("resume --yes").exits(3).says("does not apply later edits");
+    kup.run("resume --yes").exits(3).says("ignores later edits");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn a_killed_undo_continues() {
     kup.run(UNDO).exits(0);
     for event in ["undo_done", "undo_started"] {
         kill_at(&kup, event);
-        kup.run(UNDO).exits(0).prints("is undone");
+        kup.run(UNDO).exits(0).prints("was undone");
     }
 }
 
@@ -130,7 +130,7 @@ async fn the_undo_of_a_chart_fails_until_the_cluster_has_recovered() {
 
     trial.world(|world| world.nodes["w1"].faults.clear());
     trial.run.resume(&trial.store, &ann(), undo).await;
-    trial.status_has(&["is undone"]);
+    trial.status_has(&["was undone"]);
     trial.status_lacks("regressed");
 }
 
@@ -143,7 +143,7 @@ fn an_interrupted_rollout_can_be_undone() {
     let status = kup.run("status").stdout;
     let next = Vec::from_iter(status.lines().filter_map(|line| line.strip_prefix("next: kup ")));
     assert!(next[0].starts_with("resume") && next[1].ends_with("--step apply-manifest"), "{status}");
-    kup.run(&format!("{} --yes", next[1])).exits(0).prints("is undone");
+    kup.run(&format!("{} --yes", next[1])).exits(0).prints("was undone");
 }
 
 #[test]

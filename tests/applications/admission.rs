@@ -29,7 +29,7 @@ fn set_quota(world: &mut World, pods: &str) {
 fn a_refusal_blocks_only_a_plan_that_evicts_the_pod() {
     let plan = "plan std/node-reboot --set always=true --sim 1+2@v1.33.4 --fault F74@w1";
     let kup = Kup::new();
-    kup.run(plan).exits(4).says("refuses new pods of Deployment default/login-w1").says(CAUSE).says(FINDING);
+    kup.run(plan).exits(4).says("rejects new pods for Deployment default/login-w1").says(CAUSE).says(FINDING);
     for option in
         ["--set which=w2", "--set turn_off=admission_test", "--accept webhook@certs-w1.shop.io --why known"]
     {
@@ -84,7 +84,7 @@ async fn a_full_quota_and_the_claims_of_a_statefulset_are_no_refusal() {
     })
     .await;
     trial.expect(trial.begin().await, Outcome::Done);
-    trial.status_lacks("admission is not tested");
+    trial.status_lacks("admission was not tested");
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,7 +142,7 @@ async fn a_failed_self_review_does_not_change_the_result() {
         });
         trial.expect(trial.begin().await, outcome);
         assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
-        trial.status_lacks("admission is not tested");
+        trial.status_lacks("admission was not tested");
     }
 }
 

@@ -25,7 +25,7 @@ fn surge_comes_before_a_weaker_budget_and_one_command_has_all_settings() {
     let kup = Kup::new()
         .with("c.toml", with_budget(shape(3, &workloads), r#"name = "activator", min_available = "80%""#));
 
-    let plan = kup.run(&format!("plan {JOB}")).exits(4).says("`--set surge=true` starts a second pod first");
+    let plan = kup.run(&format!("plan {JOB}")).exits(4).says("`--set surge=true` starts a surge pod first");
     assert!(!plan.stderr.contains("minAvailable"), "{}", plan.stderr);
     assert!(plan.stderr.contains("`--set emptydir=delete` deletes their data"), "{}", plan.stderr);
     let next = plan.stderr.lines().find_map(|line| line.strip_prefix("next: kup plan ")).unwrap();
@@ -42,7 +42,7 @@ fn surge_is_not_proposed_if_the_second_pod_has_no_node() {
     let kup = Kup::new().with("c.toml", with_budget(pinned, r#"name = "activator", min_available = "80%""#));
 
     let plan = kup.run(&format!("plan {JOB}")).exits(4).says(r#"{"minAvailable":0}"#);
-    assert!(!format!("{}{}", plan.stdout, plan.stderr).contains("starts a second pod"), "{}", plan.stdout);
+    assert!(!format!("{}{}", plan.stdout, plan.stderr).contains("starts a surge pod"), "{}", plan.stdout);
 }
 
 #[test]

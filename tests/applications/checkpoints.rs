@@ -13,9 +13,9 @@ const API: &str = "v1beta1.custom.metrics.k8s.io";
 
 /// Each fault, with the cause that its pause must give.
 const REGRESSIONS: [(&str, &str); 5] = [
-    ("F77@w1", "v1beta1.custom.metrics.k8s.io is not available (FailedDiscoveryCheck)"),
+    ("F77@w1", "v1beta1.custom.metrics.k8s.io is unavailable (FailedDiscoveryCheck)"),
     ("F78@w1", "Deployment default/operator-w1"),
-    ("F79@w1", "pods cannot reach the Service of the API"),
+    ("F79@w1", "pods cannot reach the `kubernetes` Service"),
     ("F80@w1", "scheduler"),
     ("F81@w1", "violates PodSecurity"),
 ];
@@ -105,11 +105,7 @@ async fn the_pause_names_the_step_and_lasts_until_a_user_accepts_it() {
         ("F78@w1", "not-recovered@default/Deployment/operator-w1"),
     ] {
         let trial = upgrade(1, fault).await;
-        stopped_at_first_server(
-            &trial,
-            trial.begin().await,
-            "the cluster has regressed during this run, after",
-        );
+        stopped_at_first_server(&trial, trial.begin().await, "the cluster regressed during this run, after");
         stopped_at_first_server(&trial, trial.resume().await, finding);
         trial.status_has(&["`kubeadm upgrade apply", "on cp1"]);
         trial.expect(trial.accept(finding).await, Outcome::Done);
@@ -186,7 +182,7 @@ fn a_new_run_after_an_abort_drains_no_worker_either() {
     kup.run("abort --why later --yes").exits(0);
     let again = kup.run(&format!("upgrade v1.34.2 {} --yes", same_cluster(&kup))).exits(3);
     assert!(!again.stdout.contains("changes drain"), "{}", again.stdout);
-    again.says("has regressed during an earlier run").says(API);
+    again.says("regressed during an earlier run").says(API);
 }
 
 #[test]
@@ -196,7 +192,7 @@ fn with_a_rollback_window_the_run_pauses_before_the_soak_and_can_roll_back() {
         let kup = Kup::new();
         let paused =
             kup.run(&format!("upgrade v1.34.2 --sim 1+2@v1.33.4 --way-back 7d --fault {fault} --yes"));
-        let paused = paused.exits(3).says("the cluster has regressed").says(cause).says("kup rollback");
+        let paused = paused.exits(3).says("the cluster regressed").says(cause).says("kup rollback");
         assert!(!paused.stderr.contains("Paused after 7d"), "{}", paused.stderr);
         kup.run("rollback --yes").exits(0).says("rolled back");
     }
@@ -211,7 +207,7 @@ async fn a_regression_during_the_soak_keeps_the_rollback_window_open() {
         tokio::time::sleep(Duration::from_secs(1800)).await;
         cluster.add(&[Fault::parse("F79@w1").unwrap()], &[]);
     });
-    stopped_at_first_server(&trial, trial.begin().await, "has regressed during the soak");
+    stopped_at_first_server(&trial, trial.begin().await, "regressed during the soak");
     trial.expect(trial.roll_back().await, Outcome::Compensated);
     assert_eq!(trial.world(|world| new_servers(world)), 0);
 }
@@ -231,7 +227,7 @@ async fn a_team_may_roll_out_scale_and_delete_its_workloads() {
         world.store.remove("deployments", "shop", "deleted");
     });
     trial.expect(trial.begin().await, Outcome::Done);
-    assert!(!trial.journal().contains("does not work as before"));
+    assert!(!trial.journal().contains("waiting for the cluster to recover"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -246,7 +242,7 @@ async fn an_operator_may_restart_after_the_only_api_server_was_down() {
         });
     });
     trial.expect(trial.begin().await, Outcome::Done);
-    assert!(trial.journal().contains("does not work as before"));
+    assert!(trial.journal().contains("waiting for the cluster to recover"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,7 +270,7 @@ async fn a_scheduler_that_was_broken_before_still_blocks_each_drain() {
     let trial = trial.with_faults("F80@w1").await;
     trial.expect(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.world(|world| ready(world, "web")), 2);
-    trial.status_has(&["the scheduler places no pods"]);
+    trial.status_has(&["the scheduler is not scheduling pods"]);
 
     trial.run.cluster.repair("w1");
     trial.expect(trial.resume().await, Outcome::Done);
@@ -305,7 +301,7 @@ async fn a_regression_during_the_canary_soak_stops_the_next_worker() {
     });
     trial.expect(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.drained().iter().filter(|node| node.starts_with('w')).count(), 1);
-    trial.status_has(&["since its last checkpoint", "the scheduler places no pods"]);
+    trial.status_has(&["since its last checkpoint", "the scheduler is not scheduling pods"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -316,7 +312,7 @@ async fn a_checkpoint_follows_the_approval_that_closes_the_rollback_window() {
 
     let journal = trial.journal();
     let (_, approved) = journal.split_once("approval_given").unwrap();
-    let (before_apply, _) = approved.split_once("kube-apiserver behaves like v1.33").unwrap();
+    let (before_apply, _) = approved.split_once("kube-apiserver emulating v1.33").unwrap();
     assert!(before_apply.contains("cluster_checked"), "{before_apply}");
 }
 
@@ -350,5 +346,5 @@ async fn a_regression_is_recorded_while_the_checkpoint_still_waits() {
         });
     });
     trial.expect(trial.begin().await, Outcome::Done);
-    assert!(trial.journal().contains("does not work as before"));
+    assert!(trial.journal().contains("waiting for the cluster to recover"));
 }

@@ -81,7 +81,7 @@ fn the_regression_of_a_returned_node_is_no_baseline_for_a_new_run() {
     plan.prints("w1 is in service although it failed its last node test");
 
     let reboot = format!("run std/node-reboot --set always=true --set which=w1 {} --yes", same_cluster(&kup));
-    kup.run(&reboot).exits(3).says("the open-files limit in pods is 1024");
+    kup.run(&reboot).exits(3).says("the open-files limit in pods changed from 1048576 to 1024");
     kup.run("resume --accept node-test@open-files --why known --yes").exits(0);
     kup.run(&reboot).exits(0);
 }
@@ -238,7 +238,7 @@ fn a_dead_network_is_accepted_for_one_node_unless_the_user_asks_for_all() {
     let for_all = proposed(&again.stderr).replace("w2:", "");
     let done = kup.run(&format!("resume --accept {for_all} --why known --yes")).exits(0);
     let done = done.says("accepted on w1, w2: ").says(" accepted regressions.");
-    assert!(!done.stderr.contains("No application stopped"), "{}", done.stderr);
+    assert!(!done.stderr.contains("No workload went down"), "{}", done.stderr);
     for command in ["status", "report"] {
         kup.run(command).prints("accepted on w1, w2: ");
     }

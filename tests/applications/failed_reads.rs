@@ -77,7 +77,7 @@ impl Scenario {
             cordoned: trial.world(|world| cordoned(world)),
             stopped_applications: trial.availability.stopped(),
             broken_laws: observer.broken().len(),
-            has_skipped_laws: trial.journal().contains("cannot check all laws"),
+            has_skipped_laws: trial.journal().contains("some safety rules unchecked"),
         };
         (end, lock(&reads).clone())
     }
@@ -248,7 +248,7 @@ async fn the_end_of_a_run_lists_the_steps_that_started_without_their_laws() {
     rights::refuse(&mut trial, &["tier%3Dcontrol-plane"]);
 
     trial.begin().await;
-    trial.status_has(&["Warning for w1", "cannot check all laws."]);
+    trial.status_has(&["Warning for w1", "some safety rules unchecked."]);
 }
 
 #[tokio::test(start_paused = true)]

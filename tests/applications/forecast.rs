@@ -18,7 +18,7 @@ fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
     let plan = kup
         .run(&format!("plan {JOB} --set surge=true"))
         .exits(0)
-        .prints("two pods run for a moment instead of one in shop/wiki\n");
+        .prints("a second pod runs briefly in shop/wiki\n");
     assert!(!plan.stdout.contains(": down"), "{}", plan.stdout);
 }
 
@@ -26,7 +26,7 @@ fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
 fn a_plan_warns_first_if_the_promise_cannot_be_kept_and_the_rehearsal_agrees() {
     let kup = with(1, &[r#"name = "web", replicas = 2"#]);
     kup.run(&format!("plan {JOB}")).exits(0).prints("lose their last ready pod: shop/web");
-    kup.run(&format!("run {JOB} --yes")).exits(0).says("lowest 0 of 2 ready");
+    kup.run(&format!("run {JOB} --yes")).exits(0).says("dropped to 0 of 2 ready");
     kup.run(&format!("rehearse {JOB}")).prints("shop/web lost its last ready pod");
 }
 
@@ -78,7 +78,7 @@ fn a_pod_with_a_local_volume_is_down_until_its_node_is_back() {
     let plan = kup.run(&format!("plan {JOB}")).exits(0).stdout;
     let pinned: Vec<&str> = plan.lines().filter(|line| line.contains("until its node is back")).collect();
     assert!(matches!(pinned[..], [line] if line.contains("shop/db ")), "{plan}");
-    kup.run(&format!("run {JOB} --yes")).exits(0).says("because of the drain of w2");
+    kup.run(&format!("run {JOB} --yes")).exits(0).says("caused by draining w2");
 }
 
 #[test]

@@ -52,7 +52,7 @@ async fn ready_pods_are_not_enough_while_the_operator_reports_a_problem() {
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!((trial.drained().len(), trial.world(|world| ready(world, "db"))), (1, 3));
     trial.status_has(&[
-        "Cluster shop/pg is not as healthy as before",
+        "Cluster shop/pg has not recovered",
         "status.phase is `Failing over`",
         "no progress for 30m",
     ]);
@@ -157,11 +157,11 @@ fn the_hash_of_a_plan_covers_the_file_and_a_mistake_in_it_has_its_place() {
     for (keys, mistake) in [
         ("healthy = [{ condition = \"Ready\", is = [\"Ready\"] }]", "`True`, `False` or `Unknown`"),
         ("healthy = [{ field = \"status.conditions[0].status\", is = true }]", "write `condition = "),
-        ("pods = \"app={Name}\"\nhealthy = [{ field = \"a\", is = 1 }]", "can have `{name}`"),
+        ("pods = \"app={Name}\"\nhealthy = [{ field = \"a\", is = 1 }]", "may contain `{name}`"),
     ] {
         plan(&format!("[[gate]]\nname = \"a\"\ncrd = \"a.b\"\n{keys}\n")).exits(2).says(mistake);
     }
-    plan(&off("Rock")).exits(2).says("the gate `Rock` is `off`, but kup has no gate with this name");
+    plan(&off("Rock")).exits(2).says("gate `Rock` is `off`, but kup has no gate with this name");
     plan("[[gate]]\nname = \"a\"\nhelthy = []\n").exits(2).says("line 3").says("helthy");
 }
 
@@ -198,9 +198,9 @@ async fn a_plan_says_what_each_gate_finds() {
     let forecast = trial.forecast().await;
     assert!(forecast.gates.contains(&"right: 1 object, on w1, w2, w3".to_string()), "{:?}", forecast.gates);
     let expected = [
-        "`group` is not active",
-        "`kind` finds no object",
-        "`label` finds no pod with the label `cluster=pg`",
+        "`group` is inactive",
+        "`kind` matches no object",
+        "`label` matches no pod with the label `cluster=pg`",
         "`field` reads status.fase, which no object has",
     ];
     assert_eq!(forecast.warnings.len(), expected.len(), "{:?}", forecast.warnings);

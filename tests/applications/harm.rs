@@ -13,9 +13,9 @@ fn harm(kup: &Kup) -> Value {
 #[test]
 fn the_last_screen_the_status_and_the_report_have_the_figures() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
-    kup.run(REBOOT_ALL).exits(0).says("lowest 1 of 2 ready, for ");
+    kup.run(REBOOT_ALL).exits(0).says("dropped to 1 of 2 ready for ");
     kup.run("status")
-        .prints("harm:\n  API ")
+        .prints("availability:\n  API ")
         .prints(", during control_plane/cp1/reboot")
         .prints("shop/StatefulSet/db ");
     let harm = harm(&kup);
@@ -46,8 +46,8 @@ fn the_pods_that_are_missing_now_come_first() {
     let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());
     assert!(lowest < now && now < 24, "{web}");
     kup.run("status")
-        .prints("harm:\n  shop/Deployment/web")
-        .prints(&format!("not recovered yet: {now} of 24 ready, for "));
+        .prints("availability:\n  shop/Deployment/web")
+        .prints(&format!("still degraded: {now} of 24 ready for "));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(&format!("{REBOOT_ALL} --set api_harm=5s"))
         .exits(3)
-        .prints("the API has failed for 5s, which is all that `api_harm` allows");
+        .prints("the API has been down for 5s, the limit set by `api_harm`");
     let status = kup.run("status --json").json().remove(0);
     assert_eq!(status["cordoned"].as_array().map_or(0, Vec::len), 0, "{status}");
     let before = harm(&kup)["addresses"][0]["failed"].clone();
@@ -110,7 +110,7 @@ async fn an_address_that_fails_spends_its_budget_and_is_in_the_metrics() {
     let url = format!("http://{}/", shop.host());
     kup.run(&format!("run p.kup --yes --set url={url} --set harm=2s"))
         .exits(3)
-        .prints(&format!("{url} has failed for 2s"));
+        .prints(&format!("{url} has been down for 2s"));
     assert!(lock(&cluster.world).store.list("nodes").all(|node| node["spec"]["unschedulable"] != true));
     let harm = harm(&kup);
     let failed = |name: &str| {

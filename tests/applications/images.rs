@@ -95,7 +95,7 @@ async fn a_private_registry_is_only_a_warning() {
             })
             .await;
         trial.expect(trial.begin().await, Outcome::Done);
-        trial.status_has(&[&format!("image {IMAGE} is not tested")]);
+        trial.status_has(&[&format!("image {IMAGE} was not tested")]);
         assert_eq!(pulls(&trial, IMAGE), 1, "{answer:?}");
     }
 }

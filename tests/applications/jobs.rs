@@ -48,7 +48,7 @@ async fn fate_of_job(given: Given) -> &'static str {
     let trial = Trial::prepared(&shape(2, &[WEB]), given, |world| start_build(world, true)).await;
     let fate = trial.finish_build_after(40 * MINUTE);
     assert_eq!(trial.begin().await, Outcome::Done);
-    assert_eq!(trial.journal().contains("evicted, and not waited for"), fate() != "finished");
+    assert_eq!(trial.journal().contains("evicted without waiting for a replacement"), fate() != "finished");
     fate()
 }
 
@@ -100,7 +100,7 @@ async fn a_bare_pod_that_outlasts_the_timeout_pauses_the_run_and_keeps_running()
 
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(fate(), "runs");
-    trial.status_has(&["pods that have no controller: shop/build"]);
+    trial.status_has(&["pods without a controller: shop/build"]);
 
     assert_eq!(trial.resume().await, Outcome::Done);
     assert_eq!(fate(), "finished");

@@ -152,7 +152,7 @@ async fn accepting_the_missing_pod_does_not_give_up_the_last_one() {
 
     assert_eq!(trial.accept(FINDING).await, Outcome::Paused);
     assert_eq!(trial.world(|world| (ready(world, "db"), is_cordoned(world, "w2"))), (1, false));
-    trial.status_has(&["StatefulSet shop/db has 1 ready pod of 2", "kup evicts this pod too", FINDING]);
+    trial.status_has(&["StatefulSet shop/db has 1 ready pod of 2", "kup evicts that pod too", FINDING]);
 
     assert_eq!(trial.accept(FINDING).await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1", "w2"]);
@@ -164,7 +164,7 @@ async fn a_user_can_give_up_the_old_pod_of_a_surge() {
     let cluster = shape(2, &[r#"name = "web", startup = "720h""#]);
     let trial = Trial::prepared(&cluster, &[("batch", "1"), ("surge", "true")], |_| ()).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
-    trial.status_has(&["kup evicts this pod too"]);
+    trial.status_has(&["kup evicts that pod too"]);
 
     trial.accept("not-recovered@shop/Deployment/web").await;
     assert_eq!(trial.drained(), ["w1"]);
@@ -193,7 +193,7 @@ fn a_new_run_keeps_it_unless_a_user_accepts_this_and_its_plan_says_so() {
         "{}",
         plan.stdout
     );
-    kup.run(&format!("run {job} --yes")).says("lowest 0 of ");
+    kup.run(&format!("run {job} --yes")).says("dropped to 0 of ");
 }
 
 #[test]
@@ -204,10 +204,10 @@ fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_left_out()
     kup.run("run std/os-patch --sim c.toml --seed 2 --fault F52@w1 --yes").exits(3);
 
     let ran = kup.run("resume --without w1 --yes").exits(3);
-    for text in ["to accept", "because of the drain of w2"] {
+    for text in ["to accept", "caused by draining w2"] {
         assert!(!ran.stderr.contains(text), "{}", ran.stderr);
     }
-    ran.says("the run has cordoned and left out w1").says("run `kubectl uncordon w1`").says("health=warn");
+    ran.says("the run has cordoned and excluded w1").says("run `kubectl uncordon w1`").says("health=warn");
 
     kup.run("resume --set health=warn --yes").exits(0);
 }

@@ -53,14 +53,14 @@ async fn it_names_each_workload_and_ends_when_a_user_has_accepted_them() {
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.status_has(&[
         "no progress for 30m",
-        ": 3 of 4 pods are ready, 4 before",
+        ": 3 of 4 pods are ready (was 4)",
         FINDING,
         "not-recovered@shop/Deployment/api",
     ]);
 
     assert_eq!(trial.accept(FINDING).await, Outcome::Paused);
     assert_eq!(trial.accept("not-recovered@shop/Deployment/api").await, Outcome::Done);
-    assert!(trial.journal().contains("shop/web: 3 of 4 pods are ready, 4 before; a user has accepted this"));
+    assert!(trial.journal().contains("shop/web: 3 of 4 pods are ready (was 4); this was accepted"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,7 +79,7 @@ async fn it_follows_the_settings_and_the_annotation() {
     let playbook = format!("{CHANGE}{UNUSED_DRAIN}");
     let warned = losing(&playbook, &[("health", "warn")], &["web"]).await;
     assert_eq!(warned.begin().await, Outcome::Done);
-    assert!(warned.journal().contains("3 of 4 pods are ready, 4 before; `health` is `warn`"));
+    assert!(warned.journal().contains("3 of 4 pods are ready (was 4); `health` is `warn`"));
 
     let trial = losing(&playbook, &[("recovery_timeout", "3m")], &["web"]).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
@@ -104,7 +104,7 @@ async fn it_needs_no_file_of_the_machine_that_began_the_run() {
     here.write(&file, b"damaged", 0o600).await.unwrap();
 
     assert_eq!(trial.accept(FINDING).await, Outcome::Done);
-    assert!(!trial.journal().contains("are not on this machine"));
+    assert!(!trial.journal().contains("is not on this machine"));
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn it_does_not_wait_for_the_pods_of_a_node_that_is_left_out() {
     let kup = Kup::new();
     kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F29@w2 --yes").exits(3);
     let resumed = kup.run("resume --without w2 --yes --json").exits(0);
-    assert!(resumed.stdout.contains("; the run has left out w2"), "{}", resumed.stdout);
+    assert!(resumed.stdout.contains("; the run excludes w2"), "{}", resumed.stdout);
 }
 
 #[test]
@@ -136,5 +136,5 @@ fn the_wait_after_a_drain_does_not_wait_for_them_either_but_the_last_pod_stays()
     let runs = kup.run("runs --json").json();
     let run = runs[0]["run"].as_str().unwrap();
     let again = kup.run(&format!("upgrade v1.37.3 --without w1 --sim run:{run} --yes")).exits(3);
-    again.says("w3 drain failed").says("to repair: node w1, which does not answer");
+    again.says("w3 drain failed").says("needs repair: node w1 (unreachable)");
 }

@@ -68,7 +68,7 @@ async fn other_pods_leave_at_once_and_the_end_of_the_drain_still_waits() {
 
     assert!(seconds() <= 2, "{}", seconds());
     assert!(lock(&without_traffic).iter().flatten().count() >= 15);
-    assert!(trial.journal().contains("the load balancers need time to stop sending traffic to w1"));
+    assert!(trial.journal().contains("waiting for load balancers to stop sending traffic to w1"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -79,7 +79,7 @@ async fn no_drain_waits_for_a_load_balancer_without_an_address() {
     };
     let trial = Trial::prepared(&shape(2, &[WEB]), &[], prepare).await;
     assert_eq!(trial.begin().await, Outcome::Done);
-    assert!(!trial.journal().contains("the load balancers need time"));
+    assert!(!trial.journal().contains("waiting for load balancers"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,7 +107,7 @@ async fn a_paused_run_names_its_marks_and_a_rollback_removes_only_these() {
     };
     let trial = Trial::of(playbook, &shape(2, &[WEB]), &[], prepare).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
-    trial.status_has(&[&format!("marked by this run: w1 has {NO_DISRUPTION}, {NO_TRAFFIC}\n")]);
+    trial.status_has(&[&format!("labeled or annotated by this run: w1 has {NO_DISRUPTION}, {NO_TRAFFIC}\n")]);
     assert_eq!(trial.roll_back().await, Outcome::Compensated);
     assert_eq!(trial.world(marks), [NO_SCALE_DOWN]);
 }
@@ -226,7 +226,7 @@ async fn a_node_leaves_the_load_balancers_when_its_endpoints_have_moved_or_are_g
         assert_eq!(trial.begin().await, Outcome::Paused);
 
         assert!(lock(&seconds).iter().flatten().count() >= 15, "{seconds:?}");
-        trial.status_has(&[&format!("marked by this run: w1 has {NO_TRAFFIC}")]);
+        trial.status_has(&[&format!("labeled or annotated by this run: w1 has {NO_TRAFFIC}")]);
         trial.status_lacks(STILL_RECEIVES);
         assert_eq!(trial.roll_back().await, Outcome::Compensated);
         assert_eq!(trial.world(marks), [""; 0]);
@@ -281,8 +281,8 @@ async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded(
     trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
     trial.status_lacks("--accept node-test");
     trial.expect(trial.accept("not-recovered@shop/Service/ingress").await, Outcome::Done);
-    trial.status_has(&[&format!("marked by this run: w1 has {NO_TRAFFIC}")]);
-    trial.status_lacks("marked by this run: w2");
+    trial.status_has(&[&format!("labeled or annotated by this run: w1 has {NO_TRAFFIC}")]);
+    trial.status_lacks("labeled or annotated by this run: w2");
 }
 
 #[tokio::test(start_paused = true)]

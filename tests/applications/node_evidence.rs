@@ -214,8 +214,8 @@ async fn a_lost_data_mount_keeps_the_node_cordoned_even_during_an_outage() {
 async fn routes_storage_services_and_service_updates_must_return() {
     let cases = [
         ("route 192.0.2.0/24 static\n", "", "the route to 192.0.2.0/24 is missing"),
-        ("service multipathd running\n", "", "multipathd, which volumes need"),
-        ("proxy now 9\nproxy synced-all 5\n", "proxy now 99\n", "kube-proxy does not apply changes"),
+        ("service multipathd running\n", "", "multipathd is not enabled"),
+        ("proxy now 9\nproxy synced-all 5\n", "proxy now 99\n", "kube-proxy is not applying Service changes"),
         ("proxy now 9\nproxy synced-all 5\n", "", "node-test@w1:service-updates"),
     ];
     for (before, after, text) in cases {
@@ -238,7 +238,7 @@ async fn a_host_that_kup_cannot_read_fails_if_it_could_before_and_is_a_gap_other
             stops_at_w1(&trial, "kup cannot test the host again").await;
         } else {
             assert_eq!(trial.begin().await, Outcome::Done);
-            trial.status_has(&["On w1, w2, kup has not tested the host"]);
+            trial.status_has(&["On w1, w2, kup did not test the host"]);
         }
     }
 }
@@ -271,7 +271,7 @@ async fn the_damage_of_the_run_is_no_baseline_for_the_next_node() {
     });
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1"]);
-    trial.status_has(&["the cluster has regressed during this run"]);
+    trial.status_has(&["the cluster regressed during this run"]);
 
     assert_eq!(trial.accept("cluster-regression@dns").await, Outcome::Done);
     assert_eq!(trial.drained(), ["w1", "w2"]);
@@ -322,7 +322,7 @@ async fn a_registry_that_fails_in_the_baseline_is_a_gap() {
         output.stdout = output.stdout.replace("not found", "connection refused");
     });
     assert_eq!(trial.begin().await, Outcome::Done);
-    trial.status_has(&["kup has not tested the registry", "it was unreachable before the change"]);
+    trial.status_has(&["kup did not test the registry", "it was unreachable before the change"]);
 }
 
 #[tokio::test(start_paused = true)]

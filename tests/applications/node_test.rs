@@ -29,15 +29,15 @@ fn test_pods(world: &World) -> usize {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_lost_something_stays_cordoned() {
     let losses = [
+        (FaultKind::Firewall, "DNS lookups from pods fail", "node-test@w1:api,w1:dns,w1:from-other-node"),
+        (FaultKind::BrokenRuntime, "pods fail to start", "node-test@w1:pod"),
         (
-            FaultKind::Firewall,
-            "pods get no answer from the DNS",
-            "node-test@w1:api,w1:dns,w1:from-other-node",
+            FaultKind::OpenFiles,
+            "the open-files limit in pods changed from 1048576 to 1024",
+            "node-test@open-files",
         ),
-        (FaultKind::BrokenRuntime, "no pod starts", "node-test@w1:pod"),
-        (FaultKind::OpenFiles, "the open-files limit in pods is 1024", "node-test@open-files"),
         (FaultKind::LostMount, "/var/lib/containerd is not mounted", "node-test@/var/lib/containerd"),
-        (FaultKind::FailedService, "the service iscsid has failed", "node-test@iscsid.service"),
+        (FaultKind::FailedService, "service iscsid has failed", "node-test@iscsid.service"),
     ];
     for (kind, text, finding) in losses {
         let trial = with_fault(kind, &["w1", "w2", "w3"]).await;
@@ -93,7 +93,9 @@ async fn a_test_that_failed_before_the_change_is_only_named() {
         Trial::of(&playbook, &shape(3, &[WEB]), &[], |world| world.nodes["w2"].faults.push(fault)).await;
 
     assert_eq!(trial.begin().await, Outcome::Done);
-    trial.status_has(&["On w2, kup has not tested the DNS, because this failed before the change too"]);
+    trial.status_has(&[
+        "On w2, kup did not test cluster DNS, because it was already failing before the change",
+    ]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,7 +119,7 @@ async fn without_a_pod_the_run_says_so_and_still_compares_the_host() {
     assert_eq!(trial.begin().await, Outcome::Paused);
 
     trial.status_has(&[
-        "On w1, w2, kup has not tested pods and their network, because the API refuses the test pod",
+        "On w1, w2, kup did not test pod startup and networking, because the API server rejects the test pod",
         "kup is not allowed to read CSINodes",
         "/var/lib/containerd is not mounted",
     ]);
@@ -133,7 +135,7 @@ async fn a_node_stays_cordoned_while_its_devices_of_dra_are_missing() {
     let trial = Trial::prepared(&shape, &[], |world| drop(world.store.create(slice()))).await;
     trial.at_cordon("w1", |world| drop(world.store.remove("resourceslices", "", "w1")));
     assert_eq!(trial.begin().await, Outcome::Paused);
-    trial.status_has(&["the number of devices of net.example.com is 0 instead of 1"]);
+    trial.status_has(&["the device count of net.example.com changed from 1 to 0"]);
 
     trial.world(|world| world.store.create(slice()));
     assert_eq!(trial.resume().await, Outcome::Done);
@@ -146,7 +148,7 @@ fn a_new_run_does_not_take_the_broken_state_for_the_usual_one() {
     kup.run("abort --why later --yes").exits(0);
 
     let again = format!("upgrade v1.34.2 {} --yes", same_cluster(&kup));
-    kup.run(&again).exits(3).says("the open-files limit in pods is 1024");
+    kup.run(&again).exits(3).says("the open-files limit in pods changed from 1048576 to 1024");
 }
 
 #[test]
@@ -156,7 +158,7 @@ fn release_returns_a_node_only_after_its_repair() {
     kup.run("abort --why later --yes").exits(0);
 
     let release = format!("run std/release {} --yes", same_cluster(&kup));
-    kup.run(&release).exits(3).says("the open-files limit in pods is 1024");
+    kup.run(&release).exits(3).says("the open-files limit in pods changed from 1048576 to 1024");
     kup.run("runs repair w1").exits(0);
     kup.run("resume --yes").exits(0);
 }
@@ -192,7 +194,7 @@ fn validate_blames_the_broken_nodes_and_no_healthy_one() {
 fn a_difference_is_shown_once() {
     let kup = Kup::new();
     let ran = kup.run("run std/containerd --set release=2.1.4 --sim 1+3@v1.33.4 --yes").exits(0);
-    let difference = "the container runtime is containerd://2.1.4 instead of containerd://1.7.27";
+    let difference = "the container runtime changed from containerd://1.7.27 to containerd://2.1.4";
     assert_eq!(ran.stdout.matches(difference).count(), 1, "{}", ran.stdout);
 
     kup.run("report").exits(0).prints(difference);
@@ -204,5 +206,5 @@ fn validate_compares_a_node_with_the_others() {
     kup.run(&format!("{UPGRADE} --fault F69@w2 --set turn_off=node_test --yes")).exits(0);
 
     let ran = kup.run(&format!("run std/validate {} --yes", same_cluster(&kup)));
-    ran.says("w2 failed its node test").says("pods get no answer from the DNS");
+    ran.says("w2 failed its node test").says("DNS lookups from pods fail");
 }

@@ -61,7 +61,7 @@ fn differences(result: &Value, totals: &mut Totals) -> Vec<String> {
     let number = |value: &Value| value.as_u64().unwrap();
     let has_finished = result["finished"] == 1;
     let warns = |text: &str| result["prepare"].to_string().contains(text);
-    let may_pause = warns("the run will pause") || warns("the run can pause");
+    let may_pause = warns("the run will pause") || warns("the run may pause");
     let mut wrong = Vec::new();
     totals.pauses += usize::from(!has_finished);
     totals.warnings_of_pauses += usize::from(may_pause);

@@ -34,7 +34,7 @@ async fn a_workload_that_does_not_recover_pauses_the_run_whatever_its_handler_sa
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!((trial.drained(), trial.world(|world| ready(world, "web"))), (vec!["w1".to_string()], 3));
     trial.status_has(&[
-        "Deployment shop/web has 3 ready pods, 4 before",
+        "Deployment shop/web has 3 ready pods (was 4)",
         "pod shop/web-",
         "--accept not-recovered@shop/Deployment/web",
     ]);
@@ -49,7 +49,7 @@ async fn accepting_a_workload_excuses_only_the_pods_that_it_lacks_now() {
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.accept("not-recovered@shop/Deployment/web").await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1", "w2"]);
-    trial.status_has(&["Deployment shop/web has 2 ready pods, 3 before"]);
+    trial.status_has(&["Deployment shop/web has 2 ready pods (was 3)"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,7 +99,7 @@ async fn the_pods_of_any_controller_must_come_back() {
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1"]);
     trial.status_has(&[
-        "StrimziPodSet shop/kafka has 1 ready pod, 2 before",
+        "StrimziPodSet shop/kafka has 1 ready pod (was 2)",
         "its controller has not created a new pod",
     ]);
 }
@@ -118,8 +118,8 @@ async fn a_new_bad_condition_or_taint_is_not_healthy() {
             .push(json!({ "type": "KernelDeadlock", "status": "True" }));
     };
     for (harm, text) in [
-        (taint, "the new taint example.com/no-storage:NoSchedule"),
-        (condition, "the new condition KernelDeadlock"),
+        (taint, "a new taint: example.com/no-storage:NoSchedule"),
+        (condition, "a new condition: KernelDeadlock"),
     ] {
         let cluster = shape(2, &[r#"name = "web", replicas = 2"#]);
         let trial = Trial::new(&cluster).await;
@@ -144,7 +144,7 @@ async fn a_pod_that_stays_on_the_node_must_work_again() {
     });
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1"]);
-    trial.status_has(&["DaemonSet shop/storage worked on w1 before its drain"]);
+    trial.status_has(&["DaemonSet shop/storage was healthy on w1 before the drain"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -254,7 +254,7 @@ async fn wait_pods_has_the_same_judge_and_also_waits_with_health_warn() {
         .replace("    uncordon\n", "    uncordon\n    wait pods was.owners { timeout 5m }\n");
     let trial = Trial::of(&playbook, &shape(4, &[DOOMED]), &[("health", "warn")], |_| ()).await;
     assert_eq!((trial.begin().await, trial.drained()), (Outcome::Paused, vec!["w1".to_string()]));
-    trial.status_has(&["wait pods", "Deployment shop/web has 3 ready pods, 4 before"]);
+    trial.status_has(&["wait pods", "Deployment shop/web has 3 ready pods (was 4)"]);
 
     let exempt = json!({ "metadata": { "annotations": { "kup.dev/health": "ignore" } } });
     trial.world(|world| patch(world, "deployments", "shop/web", exempt));

@@ -49,8 +49,8 @@ async fn without_the_new_rights_a_run_still_keeps_the_last_pod() {
     assert_eq!(trial.availability.stopped(), [""; 0]);
     for warning in [
         "kup is not allowed to watch pods",
-        "kup lacks the right `list statefulsets.apps`",
-        "kup lacks the right `list services`",
+        "kup is not allowed to list statefulsets.apps",
+        "kup is not allowed to list Services",
     ] {
         assert_eq!(trial.journal().lines().filter(|line| line.contains(warning)).count(), 1, "{warning}");
     }
@@ -125,9 +125,9 @@ async fn a_role_without_dry_runs_and_cluster_lists_works_and_the_run_names_the_g
     refuse(&mut trial, &["dryRun", "/apiservices", "/deployments", "/mutatingwebhookconfigurations"]);
     trial.expect(trial.begin().await, Outcome::Done);
     trial.status_has(&[
-        "pod admission is not tested",
-        "may not list APIServices",
-        "may not list mutating webhooks",
+        "pod admission was not tested",
+        "not allowed to list APIServices",
+        "not allowed to list mutating webhooks",
     ]);
 }
 
@@ -165,9 +165,12 @@ async fn an_eks_upgrade_warns_with_the_role_of_0_5() {
     );
 
     assert_eq!(trial.begin().await, Outcome::Done);
-    for warning in
-        ["CRDs", "certificate requests", "StatefulSets, so this check", "Deployments, so it does not wait"]
-    {
+    for warning in [
+        "CRDs",
+        "CertificateSigningRequests",
+        "StatefulSets, so this check",
+        "Deployments, so it does not wait",
+    ] {
         assert!(trial.journal().contains(&format!("kup is not allowed to list the {warning}")), "{warning}");
     }
 }

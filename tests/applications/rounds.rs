@@ -24,7 +24,7 @@ async fn the_last_pod_stays_if_its_replacement_never_works() {
     let trial = Trial::new(&crowded(r#"name = "web", replicas = 2, startup = "720h""#)).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.world(|world| ready(world, "web")), 1);
-    trial.status_has(&["Deployment shop/web has 1 ready pod, 2 before"]);
+    trial.status_has(&["Deployment shop/web has 1 ready pod (was 2)"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -49,7 +49,7 @@ async fn a_drain_begins_again_if_a_pod_has_come_while_someone_had_uncordoned_the
         world.store.create(pod);
     });
     assert_eq!(trial.begin().await, Outcome::Paused);
-    assert!(trial.journal().contains("w1 has a new pod, so its drain begins again"));
+    assert!(trial.journal().contains("w1 has a new pod, so the drain starts over"));
     assert!(trial.world(|world| pods(world, "late").is_empty()));
 }
 

@@ -92,9 +92,9 @@ async fn the_old_pod_stays_if_the_new_one_never_works() {
 fn a_run_can_continue_directly_after_a_surge_has_failed() {
     let kup = Kup::new().with("p.kup", REBOOT).with("c.toml", shape(2, &[SINGLE]));
     let paused = kup.run("run p.kup --sim c.toml --set surge=true --fault F52@w2 --yes").exits(3);
-    assert!(!paused.stderr.contains("lowest 0 of 1"), "{}", paused.stderr);
+    assert!(!paused.stderr.contains("dropped to 0 of 1"), "{}", paused.stderr);
 
-    let resumed = kup.run("resume --yes").exits(3).prints("starts a new pod first");
+    let resumed = kup.run("resume --yes").exits(3).prints("is starting a surge pod");
     assert!(!resumed.stdout.contains("no controller"), "{}", resumed.stdout);
 }
 

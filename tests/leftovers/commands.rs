@@ -35,7 +35,7 @@ fn abort_proposes_the_command_that_returns_a_control_plane_node() {
     assert_eq!(release, format!("run std/release --set 'api_join=rm -f' {cluster}"));
 
     let named =
-        "cp2: out of service (keepalived is stopped, out of the load balancer of the API), cordoned by run";
+        "cp2: out of service (keepalived is stopped, removed from the API load balancer), cordoned by run";
     kup.run(&format!("run std/validate {cluster} --yes")).exits(4).says(named).says("kup run std/release");
     kup.run(&format!("plan std/node-reboot --values values.toml {cluster}")).exits(0).prints(named);
 
@@ -68,7 +68,7 @@ fn a_run_with_an_accepted_finding_names_the_cordon_of_an_earlier_run() {
     let left = "left behind: w1: cordoned by run";
 
     let second = kup.run(&format!("{run} {} --accept node-not-ready@w1 --why known", same_cluster(&kup)));
-    let second = second.exits(3).says(left).says("after this run: kup run std/release");
+    let second = second.exits(3).says(left).says("to clean up leftovers after this run: kup run std/release");
     assert!(!second.stderr.contains("next: kup run std/release"), "{}", second.stderr);
 
     let mut commands = second.stderr.lines().filter_map(|line| line.strip_prefix("next: kup "));
@@ -117,8 +117,10 @@ fn abort_names_the_pod_of_an_interrupted_surge() {
         journal.split_inclusive('\n').take_while(|line| !line.contains("\"step_failed\"")).collect();
     std::fs::write(run.join("journal.jsonl"), kept).unwrap();
 
-    let aborted =
-        kup.enter("abort --why 'no time' --yes").exits(0).says("outside of its ReplicaSet: pod shop/wiki-");
+    let aborted = kup
+        .enter("abort --why 'no time' --yes")
+        .exits(0)
+        .says("detached from its ReplicaSet: pod shop/wiki-");
     kup.enter(&format!("{} --yes", next(&aborted, "std/release"))).exits(0);
     kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(0).says("0 changes");
 }
@@ -140,7 +142,7 @@ fn a_run_without_work_on_a_broken_node_names_it_at_its_end() {
 
     let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup)));
 
-    release.exits(0).says("not Ready at the start, and not changed: w1");
+    release.exits(0).says("NotReady at the start, and unchanged: w1");
 }
 
 #[test]
@@ -158,7 +160,7 @@ stage cordon {
     let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(3);
     assert!(
         release
-            .says("w2 is not healthy, so this stays: cordoned")
+            .says("w2 is not healthy, so kup did not clean up: cordoned")
             .stdout
             .contains("w1 done release leftovers")
     );
@@ -174,8 +176,8 @@ fn release_starts_a_service_of_etcd_that_kup_has_stopped() {
     kup.run("run stop.kup --sim shape.toml --yes").exits(0);
     let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(0);
     release
-        .prints("e1 done release leftovers: etcd is stopped -> returned")
-        .prints("kup has left nothing behind");
+        .prints("e1 done release leftovers: etcd is stopped -> cleaned up")
+        .prints("no leftovers from earlier runs");
 }
 
 const DNS: &str = r#"param zone: string
@@ -208,7 +210,9 @@ fn the_command_that_finishes_the_job_runs_the_missing_after() {
     let kup = paused_in_after();
     let finish = next(&kup.run("resume --without w2 --yes"), "--only w2");
     let validate = format!("run std/validate {} --yes", same_cluster(&kup));
-    kup.run(&validate).exits(4).says("w2: dns.kup at outage ran its before, but not its after");
+    kup.run(&validate)
+        .exits(4)
+        .says("w2: dns.kup at outage ran its `before` block but not its `after` block");
 
     let ran = kup.enter(&format!("{finish} --answer 'probe w2=ok' --yes --json")).exits(0);
     let mut commands = changes(&ran);

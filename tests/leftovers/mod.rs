@@ -301,9 +301,11 @@ async fn release_reads_the_formats_of_0_4_0_and_keeps_what_people_have_set() {
     run.ports.clock.sleep(LOCK).await;
 
     let named = [
-        "cp2: out of service (kube-vip is stopped, out of the load balancer of the API)",
+        "cp2: out of service (kube-vip is stopped, removed from the API load balancer)",
         "cp3: etcd is stopped",
-        &format!("w1: the hold of kubelet is released, still has {NO_TRAFFIC} and kup.dev/cordoned"),
+        &format!(
+            "w1: the package hold on kubelet was not restored, still has {NO_TRAFFIC} and kup.dev/cordoned"
+        ),
     ];
     assert_eq!(refusals_of_validate(&run).await, named);
 
@@ -339,7 +341,7 @@ async fn release_does_not_start_a_member_of_etcd_in_the_middle_of_a_restore() {
 
     let (outcome, failures) = release(&run, &[]).await;
     assert!(
-        outcome == Outcome::Paused && failures.contains("a restore has not reached all members"),
+        outcome == Outcome::Paused && failures.contains("not all members have been restored"),
         "{failures}"
     );
     assert_eq!(state(&run), before);
@@ -350,7 +352,7 @@ async fn a_node_that_could_not_run_pods_stays_cordoned_until_a_person_uncordons_
     let run = untouched("1+2@v1.33.4").await;
     let before = state(&run);
     let annotations =
-        json!({ "kup.dev/cordoned": "old", "kup.dev/broken": "pod shop/db-0 does not run there" });
+        json!({ "kup.dev/cordoned": "old", "kup.dev/broken": "pod shop/db-0 is not running on it" });
     patch(
         &run,
         "w1",
@@ -359,7 +361,7 @@ async fn a_node_that_could_not_run_pods_stays_cordoned_until_a_person_uncordons_
     .await;
 
     let (outcome, failures) = release(&run, &[]).await;
-    let stays = "w1 stays cordoned by run old, because pod shop/db-0 does not run there";
+    let stays = "w1 stays cordoned by run old, because pod shop/db-0 is not running on it";
     assert!(outcome == Outcome::Paused && failures.contains(stays), "{failures}");
     assert!(state(&run).contains(&"w1 cordoned true".to_string()));
 
@@ -372,7 +374,7 @@ async fn a_node_that_could_not_run_pods_stays_cordoned_until_a_person_uncordons_
 #[tokio::test(start_paused = true)]
 async fn a_broken_node_stays_cordoned_and_out_of_its_load_balancer() {
     let job = Job { given: &[("target", "v1.34.2"), OUT, IN], shape: "1+3@v1.33.4", ..UPGRADE };
-    for (fault, why) in [("F23@w1", "w1 is not healthy"), ("F25@w1", "no pod starts")] {
+    for (fault, why) in [("F23@w1", "w1 is not healthy"), ("F25@w1", "pods fail to start")] {
         let root = tempfile::tempdir().unwrap();
         let run = SimulatedRun::with(vec![Fault::parse(fault).unwrap()], &job, &extended(job.playbook)).await;
         let before = state(&run);

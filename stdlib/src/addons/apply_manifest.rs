@@ -475,7 +475,7 @@ mod tests {
         fixture.cluster.put(MAP, map("1400"));
         fixture.cluster.answer(&format!("PATCH {MAP}"), 200, map("1400"));
         let done = ApplyManifest.check(&step(&fixture)).await.unwrap();
-        assert_eq!(done, Check::Done("ConfigMap net/cni is as the file says".into()));
+        assert_eq!(done, Check::Done("ConfigMap net/cni matches the manifest".into()));
     }
 
     #[tokio::test]
@@ -490,7 +490,7 @@ mod tests {
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
-            "other managers own fields of ConfigMap net/cni and set them to other values: .data.mtu (\"helm\" using v1)"
+            "fields of ConfigMap net/cni conflict with other field managers: .data.mtu (\"helm\" using v1)"
         );
         assert!(failure.hint.contains("conflicts=take"));
     }
@@ -507,16 +507,16 @@ mod tests {
         };
         assert!(!before.to_string().contains("b2xk"), "{before}");
         let failure = ApplyManifest.undo(&step(&fixture), &before).await.unwrap_err();
-        assert_eq!(failure.message, "Secret default/key keeps the contents of the file");
+        assert_eq!(failure.message, "cannot restore Secret default/key");
     }
 
     #[tokio::test]
     async fn reports_an_unknown_kind_and_a_missing_file() {
         let kind = fixture("apiVersion: example.com/v1\nkind: Net\nmetadata: { name: a }\n");
         let failure = ApplyManifest.check(&step(&kind)).await.unwrap_err();
-        assert_eq!(failure.message, "the API has no kind Net in example.com/v1");
+        assert_eq!(failure.message, "the API server does not serve kind Net in example.com/v1");
         let failure = perform(&ApplyManifest, &step(&Fixture::default())).await.unwrap_err();
-        assert_eq!(failure.message, "there is no file /playbooks/cni.yaml");
+        assert_eq!(failure.message, "/playbooks/cni.yaml does not exist");
     }
 
     #[test]

@@ -317,7 +317,7 @@ mod tests {
         let Ok(Check::Needs { current: now, .. }) = HelmUpgrade.check(&step(&fixture)).await else {
             panic!()
         };
-        assert_eq!(now, "cilium-1.18.2 with other values");
+        assert_eq!(now, "cilium-1.18.2 with different values");
         let none = Fixture::default().file("/playbooks/v.yaml", "a: 1").ends(
             HISTORY,
             1,
@@ -371,7 +371,7 @@ mod tests {
         let failure = HelmUpgrade.check(&step(&fixture)).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Transient, "revision 5 of cilium is at `pending-upgrade` since 2026")
+            (Class::Transient, "revision 5 of cilium has been `pending-upgrade` since 2026")
         );
         assert!(failure.hint.contains("helm rollback cilium 4 --namespace kube-system"));
     }
@@ -439,7 +439,7 @@ mod tests {
         let mut cx = step(&fixture);
         std::sync::Arc::make_mut(&mut cx.args).insert("chart".into(), Value::Text("./charts/cilium".into()));
         let failure = HelmUpgrade.check(&cx).await.unwrap_err();
-        assert!(failure.message.contains("has the version 1.18.0, not 1.18.2"), "{failure:?}");
+        assert!(failure.message.contains("is version 1.18.0, not 1.18.2"), "{failure:?}");
     }
 
     #[test]

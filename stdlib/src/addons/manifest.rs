@@ -266,7 +266,7 @@ mod tests {
             let pod =
                 document::documents(&format!("apiVersion: v1\nkind: Pod\nmetadata: {{ {metadata} }}\n"))
                     .unwrap();
-            let expected = format!("`metadata.{field}` of an object is not one word (Pod)");
+            let expected = format!("an object has an invalid `metadata.{field}` (Pod)");
             assert_eq!(objects(pod, "default").unwrap_err().message, expected);
         }
     }

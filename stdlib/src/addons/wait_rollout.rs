@@ -281,13 +281,13 @@ mod tests {
         let done = perform(&WaitRollout::One, &step(&fixture)).await.unwrap();
         assert_eq!(done.to_string(), "Deployment net/cni is rolled out");
         fixture.cluster.remove(PATH);
-        assert_eq!(told(&fixture, &handle("", 0)).await, "there is no Deployment net/cni");
+        assert_eq!(told(&fixture, &handle("", 0)).await, "Deployment net/cni not found");
     }
 
     #[tokio::test]
     async fn waits_while_the_api_is_unavailable() {
         let fixture = fixture(2, json!([]));
         fixture.cluster.down(true);
-        assert!(told(&fixture, &handle("", 0)).await.contains("cannot be reached"));
+        assert!(told(&fixture, &handle("", 0)).await.contains("is unreachable"));
     }
 }

@@ -169,7 +169,7 @@ fn a_budget_releases_its_pods_in_rounds() {
     let forecast = table.drains(&[&["w1"]]).remove(0);
     assert_eq!((forecast.verdict, forecast.pods, forecast.rounds), (DrainVerdict::Slow, 2, 2));
     assert_eq!(forecast.ms, 33_000, "a start of 3 seconds, and the grace period of 30 seconds");
-    assert_eq!(forecast.causes[0].text, "budget shop/web needs 2 of its 3 pods");
+    assert_eq!(forecast.causes[0].text, "PDB shop/web needs 2 of its 3 pods");
     table.budgets.clear();
     assert_eq!(verdicts(&table.drains(&[&["w1"]])), [(DrainVerdict::Ok, 1)]);
 }
@@ -178,13 +178,13 @@ fn a_budget_releases_its_pods_in_rounds() {
 fn a_budget_that_can_never_be_met_blocks_each_node_with_its_pods() {
     for (spec, why, fix) in [
         (json!({ "maxUnavailable": 0 }), "allows 0 pods to be unavailable", r#"{"maxUnavailable":1}"#),
-        (json!({ "minAvailable": "100%" }), "wants 100% of 3 pods", r#"{"minAvailable":2}"#),
-        (json!({ "minAvailable": 3 }), "wants 3 of 3 pods", r#"{"minAvailable":2}"#),
+        (json!({ "minAvailable": "100%" }), "requires 100% of 3 pods", r#"{"minAvailable":2}"#),
+        (json!({ "minAvailable": 3 }), "requires 3 of 3 pods", r#"{"minAvailable":2}"#),
     ] {
         let mut table = Table::new();
         table.budgets = vec![budget("web", spec, 3)];
         let command = format!(r#"kubectl patch pdb web -n shop --type=merge -p '{{"spec":{fix}}}'"#);
-        assert_eq!(table.blocked(), (format!("budget shop/web {why}"), command));
+        assert_eq!(table.blocked(), (format!("PDB shop/web {why}"), command));
         let both = table.drains(&[&["w1"], &["w2"]]);
         assert!(both.iter().all(|forecast| forecast.verdict == DrainVerdict::Blocked), "{both:?}");
         assert_eq!(both[1].causes[0].pods, ["shop/web-3"], "a pod counts only once");
@@ -216,7 +216,7 @@ fn count_again(budget: &str, times: u32) -> String {
 fn two_budgets_for_a_pod_block_it_and_the_better_one_stays() {
     let mut table = Table::new();
     table.budgets.push(other_budget("all", "", json!({ "maxUnavailable": 0 })));
-    let text = "more than one disruption budget selects them: shop/web, shop/all".to_string();
+    let text = "more than one PDB selects them: shop/web, shop/all".to_string();
     assert_eq!(table.blocked(), (text, format!("{} && {}", delete("all"), count_again("web", 1))));
 }
 
@@ -250,7 +250,7 @@ fn a_budget_that_its_operator_creates_again_is_not_deleted() {
     assert_eq!(table.proposals(&[&["w1"]]), [delete("web")]);
     table.budgets[0]["metadata"]["ownerReferences"] = owner;
     let drain = table.drains(&[&["w1"]]).remove(0);
-    let why = "no change is known, because KubeVirt creates budget shop/more again";
+    let why = "no known fix, because KubeVirt recreates PDB shop/more";
     assert_eq!((drain.verdict, &*drain.causes[0].fix), (DrainVerdict::Blocked, why));
 }
 
@@ -315,13 +315,13 @@ fn a_policy_for_sick_pods_is_only_proposed_if_no_pod_stays_healthy() {
 
 #[test]
 fn a_pod_that_finds_no_other_node_blocks_the_others() {
-    let no_node = "no other node may run it because of taints, node selectors or volumes";
+    let no_node = "no other node can run it because of taints, node selectors or volumes";
     let rule = json!({ "labelSelector": { "matchLabels": { "app": "web" } }, "topologyKey": "kubernetes.io/hostname" });
     let apart = json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [rule] } });
     let container = |key: &str, value: Json| json!([{ "name": "main", key: value }]);
     let rows = [
         ("nodeSelector", json!({ "kubernetes.io/hostname": "w1" }), no_node),
-        ("affinity", apart, "its affinity or topology spread allows no other node with room"),
+        ("affinity", apart, "its affinity or topology spread constraints rule out every node with room"),
         (
             "containers",
             container("resources", json!({ "requests": { "cpu": "4500m" } })),
@@ -339,7 +339,7 @@ fn a_pod_that_finds_no_other_node_blocks_the_others() {
         ),
     ];
     let fix = r#"kubectl patch pdb web -n shop --type=merge -p '{"spec":{"maxUnavailable":2}}'"#;
-    let expected = |why: &str| (format!("budget shop/web needs 2 pods <- {why}"), fix.to_string());
+    let expected = |why: &str| (format!("PDB shop/web needs 2 pods <- {why}"), fix.to_string());
     for (field, value, why) in rows {
         let mut table = Table::new();
         table.pods.iter_mut().for_each(|pod| pod["spec"][field] = value.clone());
@@ -350,11 +350,11 @@ fn a_pod_that_finds_no_other_node_blocks_the_others() {
     assert_eq!(table.blocked(), expected(no_node));
     let mut table = Table::new();
     table.nodes[1]["spec"]["unschedulable"] = json!(true);
-    let (why, _) = expected("all other nodes that may run it are out of service");
+    let (why, _) = expected("all other nodes that can run it are out of service");
     assert_eq!(table.blocked(), (why, "kubectl uncordon w2".to_string()));
     let mut table = Table::new();
     table.nodes[1]["status"]["allocatable"]["pods"] = json!("1");
-    assert_eq!(table.blocked(), expected("every other node has its maximum number of pods"));
+    assert_eq!(table.blocked(), expected("every other node is at its pod limit"));
     let mut table = Table::new();
     for pod in &mut table.pods {
         pod["spec"]["volumes"] =
@@ -384,14 +384,14 @@ fn a_sick_pod_uses_up_the_budget() {
     let unready = json!([{ "type": "Ready", "status": "False" }]);
     let mut table = Table::new();
     table.pods[2]["status"]["conditions"] = unready.clone();
-    let why = "budget shop/web needs all its 2 healthy pods <- pod shop/web-3 on w2 is not Ready";
+    let why = "PDB shop/web needs all its 2 healthy pods <- pod shop/web-3 on w2 is not Ready";
     let fix = |spec: &str| format!("kubectl patch pdb web -n shop --type=merge -p '{{\"spec\":{spec}}}'");
     assert_eq!(table.blocked(), (why.to_string(), fix("{\"maxUnavailable\":2}")));
     // Only sick pods are on the node, and the budget protects them too.
     for pod in &mut table.pods[..2] {
         pod["status"]["conditions"] = unready.clone();
     }
-    let why = "budget shop/web needs 2 healthy pods and has 0 <- pod shop/web-1 on w1 is not Ready";
+    let why = "PDB shop/web needs 2 healthy pods and has 0 <- pod shop/web-1 on w1 is not Ready";
     assert_eq!(table.blocked(), (why.to_string(), fix("{\"unhealthyPodEvictionPolicy\":\"AlwaysAllow\"}")));
     // Enough other pods are healthy.
     let mut table = Table::new();
@@ -418,7 +418,7 @@ fn a_proposed_change_of_a_budget_can_cause_an_outage() {
     assert!(then(&table).is_empty());
     table.nodes.truncate(1);
     table.pods[2]["spec"]["nodeName"] = json!("w1");
-    let why = "no other node may run it because of taints, node selectors or volumes";
+    let why = "no other node can run it because of taints, node selectors or volumes";
     assert_eq!(then(&table), [web(0, why, "")]);
     table.nodes[0]["spec"]["unschedulable"] = json!(true);
     assert_eq!(then(&table), [web(0, why, "w1")]);
@@ -433,14 +433,14 @@ fn a_node_that_a_person_has_cordoned_takes_no_pods_after_the_run() {
     assert!(table.drains(&[&["w1"]]).remove(0).short.is_empty());
     // It only has room after its own drain, and returns then.
     let together = table.drains(&[&["w1", "w2"]]).remove(0).short;
-    assert_eq!(together, [web(0, "all other nodes that may run it are out of service", "")]);
+    assert_eq!(together, [web(0, "all other nodes that can run it are out of service", "")]);
     table.nodes.truncate(1);
     table.pods[2]["spec"]["nodeName"] = json!("w1");
-    let why = "no other node may run it because of taints, node selectors or volumes";
+    let why = "no other node can run it because of taints, node selectors or volumes";
     let forecast = table.drains(&[&["w1"]]).remove(0);
     assert_eq!(forecast.short, [web(0, why, "w1")]);
     assert_eq!(forecast.verdict, DrainVerdict::Slow);
-    assert_eq!(forecast.causes[0].text, format!("some pods find no other node <- {why}"));
+    assert_eq!(forecast.causes[0].text, format!("some pods cannot be rescheduled <- {why}"));
     // A new node with the same name is not cordoned.
     let mut turns = turns_of(&[&["w1"]], &DrainStep { timeout: u64::MAX, ..DrainStep::default() });
     turns[1].is_new = true;
@@ -461,7 +461,7 @@ fn nodes_that_are_drained_together_share_budgets_and_room() {
     table.nodes[2]["status"]["allocatable"]["pods"] = json!("1");
     assert_eq!(both(&table), [(DrainVerdict::Slow, 1), (DrainVerdict::Slow, 2)]);
     let short = table.drains(&[&["w1", "w2"]]).remove(0).short;
-    let without_room = web(2, "every other node has its maximum number of pods", "");
+    let without_room = web(2, "every other node is at its pod limit", "");
     assert_eq!(short, [without_room]);
 }
 
@@ -482,11 +482,11 @@ fn an_operator_lifts_its_budget_unless_there_is_only_one_instance() {
     };
     let (verdict, text, _) = of("kubevirt.io/v1", 1);
     assert_eq!(verdict, DrainVerdict::Slow);
-    assert!(text.starts_with("budget shop/db: KubeVirt migrates the virtual machine"), "{text}");
+    assert!(text.starts_with("PDB shop/db: KubeVirt migrates the virtual machine"), "{text}");
     assert_eq!(of("postgresql.cnpg.io/v1", 2).0, DrainVerdict::Slow);
     let (verdict, text, fix) = of("postgresql.cnpg.io/v1", 1);
     assert_eq!(verdict, DrainVerdict::Blocked);
-    assert_eq!(text, "budget shop/db wants 1 of 1 pods, and CloudNativePG has no other instance");
+    assert_eq!(text, "PDB shop/db requires 1 of 1 pods, and CloudNativePG has no other instance");
     assert!(fix.contains("enablePDB"), "{fix}");
 }
 
@@ -574,7 +574,7 @@ fn a_slow_start_can_exceed_the_timeout_of_a_drain() {
     let drain = DrainStep { timeout: 45 * 60_000, ..DrainStep::default() };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
     assert_eq!((forecast.verdict, forecast.ms), (DrainVerdict::Slow, 3_633_000));
-    assert!(forecast.causes[1].text.contains("its timeout of 45m"), "{forecast:?}");
+    assert!(forecast.causes[1].text.contains("its 45m timeout"), "{forecast:?}");
 }
 
 #[test]
@@ -584,10 +584,10 @@ fn a_long_grace_period_slows_a_drain_down() {
     table.pods[0]["spec"]["terminationGracePeriodSeconds"] = json!(7200);
     let forecast = table.drains(&[&["w1"]]).remove(0);
     assert_eq!((forecast.verdict, forecast.ms), (DrainVerdict::Slow, 7_200_000));
-    assert_eq!(forecast.causes[0].text, "pods may take 2h to end");
+    assert_eq!(forecast.causes[0].text, "pods may take 2h to terminate");
     let drain = DrainStep { timeout: 45 * 60_000, ..DrainStep::default() };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
-    assert!(forecast.causes[1].text.contains("its timeout of 45m"), "{forecast:?}");
+    assert!(forecast.causes[1].text.contains("its 45m timeout"), "{forecast:?}");
 }
 
 /// Returns a better order than w1, w2, w3 for the drains of a table.
@@ -740,7 +740,7 @@ fn a_drain_waits_for_the_pods_of_the_one_before_it() {
     for drain in &slow[1..] {
         assert_eq!(drain.verdict, DrainVerdict::Slow);
         assert!(drain.ms > 900_000, "{drain:?}");
-        assert!(drain.causes[1].text.starts_with("it can take longer than its timeout"), "{drain:?}");
+        assert!(drain.causes[1].text.starts_with("it may exceed its"), "{drain:?}");
     }
 }
 

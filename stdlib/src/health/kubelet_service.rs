@@ -89,14 +89,14 @@ mod tests {
             );
             Service::read(&said, "w1", "kubelet").problem
         };
-        let loops = "the service kubelet of w1 does not stay up: auto-restart, last exit code 1";
+        let loops = "kubelet on w1 is crash-looping: auto-restart, last exit code 1";
         let running = ("active", "running");
         assert_eq!(problem("loaded", running, 0, 1), None);
         assert_eq!(problem("loaded", running, 3, 9).as_deref(), Some(loops));
         assert_eq!(problem("loaded", running, 3, 10), None);
         assert_eq!(problem("loaded", ("activating", "auto-restart"), 0, 60).as_deref(), Some(loops));
         let stopped = problem("loaded", ("inactive", "dead"), 0, 60);
-        assert_eq!(stopped.as_deref(), Some("the service kubelet of w1 is inactive (dead)"));
+        assert_eq!(stopped.as_deref(), Some("kubelet on w1 is inactive (dead)"));
         assert_eq!(problem("not-found", ("inactive", "dead"), 0, 60), None, "another unit runs the kubelet");
     }
 }

@@ -223,8 +223,8 @@ mod tests {
         let after =
             |field: &str, value: Json| difference(&manifest(|container| container[field] = value), &running);
         assert_eq!(after("resources", json!({ "requests": { "cpu": 0.25 } })), None);
-        assert_eq!(after("args", json!(["--token=hunter2"])).unwrap(), "a new setting of --token");
-        assert_eq!(after("command", json!(["--secure-port=443"])).unwrap(), "a new setting of --secure-port");
+        assert_eq!(after("args", json!(["--token=hunter2"])).unwrap(), "a new value for --token");
+        assert_eq!(after("command", json!(["--secure-port=443"])).unwrap(), "a new value for --secure-port");
         assert_eq!(
             after("image", json!("r/kube-apiserver:v1.34.5")).unwrap(),
             "the image r/kube-apiserver:v1.34.5"

@@ -139,7 +139,7 @@ mod tests {
         }
         for written in ["ops", "ops@ExternalIP", "ops@10.0.0.12", "cp12"] {
             let error = destinations(&nodes, written).unwrap_err();
-            assert!(error.hints[0].starts_with("write `--ssh USER@InternalIP`"), "{error}");
+            assert!(error.hints[0].starts_with("use `--ssh USER@InternalIP`"), "{error}");
         }
     }
 

@@ -323,14 +323,14 @@ mod tests {
             "w3 had failed before the run"
         );
         let stopped = [State::Healthy, State::Healthy, State::StoppedMember];
-        assert_eq!(problems(live(stopped, "").await), ["cp2 is not ready", "the etcd of cp3 is not ready"]);
+        assert_eq!(problems(live(stopped, "").await), ["cp2 is NotReady", "etcd on cp3 is not ready"]);
         cluster.remove("/api/v1/nodes/w1");
         assert_eq!(Vec::from_iter(live(all, "").await.workers), ["w2", "w3"]);
         cluster.remove("/api/v1/nodes/cp2");
         assert_eq!(problems(live(all, "").await), ["cp2 has left the cluster"]);
         assert_eq!(problems(live(all, "deleted(cp2)").await), [""; 0]);
         let lost = [State::Healthy, State::Unreachable, State::Healthy];
-        assert_eq!(problems(live(lost, "deleted(cp2)").await), ["the etcd member cp2 is not ready"]);
+        assert_eq!(problems(live(lost, "deleted(cp2)").await), ["etcd member cp2 is not ready"]);
     }
 
     #[tokio::test]
@@ -344,7 +344,7 @@ mod tests {
         assert_eq!(fixture.sent(), "", "a step on a worker needs no answer of the servers");
         let live = read(&inventory, &ports, &|_| false, Sources::Servers).await.unwrap();
         assert!(live.is_api_silent);
-        assert_eq!(problems(live), ["the etcd of cp3 is not ready"]);
+        assert_eq!(problems(live), ["etcd on cp3 is not ready"]);
     }
 
     #[tokio::test]

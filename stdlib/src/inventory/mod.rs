@@ -508,8 +508,8 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "cannot reach w2, w10: connection refused\n\
-             hint: try `ssh w2 true` from here\n\
-             hint: `--without w2` leaves a worker out"
+             hint: try `ssh w2 true` from this machine\n\
+             hint: `--without w2` excludes a worker"
         );
     }
 
@@ -529,14 +529,14 @@ mod tests {
         let hosts = "[[host]]\nname = \"w2\"\nssh = \"other\"";
         let error = look(&cluster, &fixture, Some(hosts)).await.unwrap_err();
         let text = error.to_string();
-        assert!(text.starts_with("ssh other reaches another machine than node w2\n"), "{text}");
+        assert!(text.starts_with("ssh other connects to a machine that is not node w2\n"), "{text}");
     }
 
     #[tokio::test]
     async fn suggests_the_nearest_node_name() {
         let (cluster, fixture) = cluster();
         let error = look(&cluster, &fixture, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
-        let text = "host `cp2` is not a node of the cluster\nhint: did you mean node `cp1`?";
+        let text = "host `cp2` is not a node in the cluster\nhint: did you mean node `cp1`?";
         assert_eq!(error.to_string(), text);
         let error = look(&cluster, &fixture, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
         assert!(error.to_string().contains("did you mean node `w2`?"));
@@ -554,7 +554,7 @@ mod tests {
         assert_eq!((e1.ssh.as_str(), e1.packages), ("root@e1", Some(PackageManager::Apt)));
         let both = hosts.replace("\"etcd\"", "\"etcd\", \"worker\"");
         let error = look(&cluster, &fixture, Some(&both)).await.unwrap_err();
-        assert!(error.to_string().contains("host `e1` is not a node of the cluster"), "{error}");
+        assert!(error.to_string().contains("host `e1` is not a node in the cluster"), "{error}");
     }
 
     #[tokio::test]
@@ -576,7 +576,7 @@ mod tests {
         assert_eq!((m1.folder(), m1.arch.as_str()), (Some("/opt/kube"), "arm64"));
         assert_eq!(m1.server_version(), inventory.version.as_ref());
         let wrong = [
-            ("", "host `m1` is not a node of the cluster, and has no unit kube-apiserver"),
+            ("", "host `m1` is not a node in the cluster, and has no unit kube-apiserver"),
             ("kube-apiserver = \"other\"", "m1: there is no unit other that runs kube-apiserver"),
         ];
         for (units, text) in wrong {
@@ -586,7 +586,7 @@ mod tests {
         // Static pods need a kubelet, so the name is a mistake.
         let (kubeadm, fixture) = self::cluster();
         let error = look(&kubeadm, &fixture, Some(&host(""))).await.unwrap_err().to_string();
-        assert!(error.lines().next() == Some("host `m1` is not a node of the cluster"), "{error}");
+        assert!(error.lines().next() == Some("host `m1` is not a node in the cluster"), "{error}");
     }
 
     #[tokio::test]
@@ -609,14 +609,14 @@ mod tests {
         let names = |names: &[&str]| names.iter().map(|name| name.to_string()).collect::<Vec<_>>();
         assert_eq!(without(&["w2"]).await, Ok((names(&["cp1", "w1"]), names(&["w2"]))));
         assert_eq!(without(&["w2", "w2"]).await, Ok((names(&["cp1", "w1"]), names(&["w2"]))));
-        assert!(without(&[]).await.unwrap_err().contains("`--without w2` leaves a worker out"));
+        assert!(without(&[]).await.unwrap_err().contains("`--without w2` excludes a worker"));
         let error = without(&["cp1"]).await.unwrap_err();
         assert!(error.starts_with(
-            "node `cp1` cannot be left out: the others need it\nhint: `--without` is for workers; "
+            "node `cp1` cannot be excluded: the other nodes depend on it\nhint: `--without` only applies to workers; "
         ));
         assert!(error.contains("`kup run std/node-replace --set old=cp1 --set gone=true`"), "{error}");
         let error = without(&["w22"]).await.unwrap_err();
-        assert_eq!(error, "left out node `w22` is not a node of the cluster\nhint: did you mean node `w2`?");
+        assert_eq!(error, "excluded node `w22` is not a node in the cluster\nhint: did you mean node `w2`?");
     }
 
     #[tokio::test]

@@ -471,7 +471,9 @@ mod tests {
         let hosts = "[[host]]\nname = \"w2\"\nssh = \"root@10.0.0.7\"";
         let text = look(Some(&cluster), &one, hosts, &[]).await.unwrap_err();
         assert!(
-            text.starts_with("w1 and w2 are one machine: `ssh w1` and `ssh root@10.0.0.7` reach it"),
+            text.starts_with(
+                "w1 and w2 are the same machine: `ssh w1` and `ssh root@10.0.0.7` both connect to it"
+            ),
             "{text}"
         );
         // The hosts file lists a control plane node a second time, for its etcd.
@@ -489,8 +491,8 @@ mod tests {
         let cluster = cluster(&[("old", "id", "b", false), ("w1", "id", "b", true)]);
         let both = machines(&[CP1, ("old", "id", "b"), ("w1", "id", "b")]);
         let text = look(Some(&cluster), &both, "", &[]).await.unwrap_err();
-        assert!(text.starts_with("old and w1 are one machine"), "{text}");
-        assert!(text.contains("if w1 is the new name of old, `kubectl delete node old`"), "{text}");
+        assert!(text.starts_with("old and w1 are the same machine"), "{text}");
+        assert!(text.contains("if w1 is the new name of old, run `kubectl delete node old`"), "{text}");
         let one = machines(&[CP1, ("w1", "id", "b")]);
         let text = look(Some(&cluster), &one, "", &[]).await.unwrap_err();
         assert!(text.contains("`kubectl delete node old`"), "{text}");
@@ -533,7 +535,7 @@ mod tests {
         assert_eq!(look(Some(&cluster), &machines(&[CP1, ("w1", "id", "b1")]), "", &[]).await, Ok(2));
         let copy = machines(&[CP1, ("w1", "id", "b2")]);
         let text = look(Some(&cluster), &copy, "", &[]).await.unwrap_err();
-        assert!(text.starts_with("ssh w1 reaches another machine than node w1"), "{text}");
+        assert!(text.starts_with("ssh w1 connects to a machine that is not node w1"), "{text}");
         // A kubelet that is not there has not reported the last boot of its machine.
         let down = self::cluster(&[("w1", "id", "b1", false)]);
         assert_eq!(look(Some(&down), &copy, "", &[]).await, Ok(2));
@@ -592,6 +594,6 @@ mod tests {
         assert_eq!(look(None, &other_port, hosts, &[]).await, Ok(2));
         let one = by("10.0.0.9 5000 10.0.0.1 22\n", "10.0.0.9 5001 10.0.0.2 22\n");
         let text = look(None, &one, hosts, &[]).await.unwrap_err();
-        assert!(text.starts_with("a and b are one machine"), "{text}");
+        assert!(text.starts_with("a and b are the same machine"), "{text}");
     }
 }

@@ -101,6 +101,6 @@ mod tests {
         let mut cx = context(&cluster, "w1", &[]).await;
         cx.ports.kube = None;
         let failure = Cordon.check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "needs a cluster; kup was given hosts only");
+        assert_eq!(failure.message, "requires a cluster, but kup has only a hosts file");
     }
 }

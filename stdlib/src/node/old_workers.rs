@@ -205,6 +205,6 @@ mod tests {
         let cluster = cluster();
         set_taints(&cluster, "cp1", json!([]));
         let check = MarkOldWorkers.check(&upgrade(&cluster).await).await;
-        assert!(matches!(check, Ok(Check::Done(why)) if why.contains("cp1 would take")));
+        assert!(matches!(check, Ok(Check::Done(why)) if why.contains("cp1 would receive")));
     }
 }

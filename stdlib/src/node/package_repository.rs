@@ -239,7 +239,7 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_an_expired_or_invalid_key() {
-        for (new, said) in [(OVER, "has expired, too"), ("<html>", "there is no key at https://")] {
+        for (new, said) in [(OVER, "has also expired"), ("<html>", "there is no key at https://")] {
             let fixture = with_key(OVER, new);
             let failure = perform(&VERB, &fixture.step(&[minor(), fetch()])).await.unwrap_err();
             assert!(failure.message.contains(said), "{failure:?}");
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(has_old_index.content(PATH).unwrap(), own);
 
         let failure = perform(&VERB, &node().says(LIST, "").step(&[minor()])).await.unwrap_err();
-        assert!(failure.message.starts_with("no repository of n1 offers v1.34"), "{failure:?}");
+        assert!(failure.message.starts_with("no repository on n1 provides v1.34"), "{failure:?}");
     }
 
     #[tokio::test]

@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(fixture.content(MARKER).as_deref(), Some("old-1\n"));
         assert_eq!(poll(&cx, &handle).await, "n1 has not shut down yet");
         let fixture = fixture.file(BOOT_ID, "new-1\n");
-        assert_eq!(poll(&cx, &handle).await, "the kubelet of n1 has not reported the new boot");
+        assert_eq!(poll(&cx, &handle).await, "the kubelet on n1 has not reported the new boot ID");
         booted(&fixture, "new-1");
         assert_eq!(poll(&cx, &handle).await, "done: boot new");
     }
@@ -163,7 +163,7 @@ mod tests {
     async fn reboots_only_if_needed_unless_always_is_set() {
         let test = "test -e /var/run/reboot-required";
         let cx = fixture().ends(test, 1, "", "").step(&[("always", Value::Bool(false))]);
-        let note = "nothing on n1 asks for a reboot; `always=true` reboots it anyway";
+        let note = "n1 does not need a reboot; `always=true` forces one";
         assert_eq!(Reboot.check(&cx).await, Ok(Check::Done(note.into())));
         let cx = fixture().says(test, "").step(&[("always", Value::Bool(false))]);
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));

@@ -358,7 +358,7 @@ mod tests {
         };
         assert_eq!(installed(runs("/usr/bin/kubelet")).await, Ok("v1.34.2".to_string()));
         let text =
-            "the unit kubelet of n1 runs /usr/local/bin/kubelet (v1.33.4), not /usr/bin/kubelet (v1.34.2)";
+            "the kubelet unit on n1 runs /usr/local/bin/kubelet (v1.33.4), not /usr/bin/kubelet (v1.34.2)";
         assert_eq!(installed(runs("/usr/local/bin/kubelet")).await, Err(text.to_string()));
     }
 
@@ -386,7 +386,7 @@ mod tests {
             .says(SHOW, "ActiveState=deactivating\nSubState=stop-sigterm\nNRestarts=0\n");
         let cx = fixture.step(&[]);
         let problem = waits_for(&cx, &Host::of(&cx).unwrap(), &Value::None, KUBELET).await.unwrap();
-        assert_eq!(problem.as_deref(), Some("waiting for kubelet of n1 to stop"));
+        assert_eq!(problem.as_deref(), Some("waiting for kubelet on n1 to stop"));
     }
 
     fn node() -> Fixture {
@@ -442,7 +442,7 @@ mod tests {
         assert_eq!(reason(&cx, &handle).await, "the kubelet has not renewed its lease yet");
         fixture.cluster.lease("kube-node-lease", "n1", "2026-11-21T12:00:05.000000Z");
         fixture.cluster.down(true);
-        assert!(reason(&cx, &handle).await.contains("the API cannot be reached"));
+        assert!(reason(&cx, &handle).await.contains("the API server is unreachable"));
         fixture.cluster.down(false);
         assert_eq!(reason(&cx, &handle).await, "done: v1.34.4");
         assert!(fixture.cluster.get(LEASE).is_object());

@@ -80,7 +80,7 @@ mod tests {
     async fn leaves_nodes_that_a_user_cordoned() {
         let (check, node) = after(json!({ "unschedulable": true }), json!({})).await;
         let note = Note::from("cordoned by another client, so kup leaves it cordoned");
-        let warning = "w1 takes no new pods until you uncordon it: kubectl uncordon w1".to_string();
+        let warning = "w1 stays unschedulable until you run `kubectl uncordon w1`".to_string();
         assert_eq!(check, Check::Done(note.with_warnings([warning])));
         assert_eq!(node, json!([{ "unschedulable": true }, {}]));
     }

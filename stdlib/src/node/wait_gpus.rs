@@ -130,9 +130,9 @@ mod tests {
 
     #[tokio::test]
     async fn waits_for_all_gpus_in_two_checks() {
-        assert_eq!(reason(&node("0", None)).await, "n1 offers 0 of 4 GPUs");
+        assert_eq!(reason(&node("0", None)).await, "n1 advertises 0 of 4 GPUs");
         let fixture = node("4", Some("upgrade-done"));
-        assert_eq!(reason(&fixture).await, "4 GPUs are there; is it stable?");
+        assert_eq!(reason(&fixture).await, "4 GPUs available; checking that it is stable");
         let last = WaitGpus.poll(&step(&fixture, 4), &Value::Number(1)).await.unwrap();
         assert!(matches!(last, Progress::Done(Value::Text(said)) if said == "4 GPUs"));
         assert!(matches!(WaitGpus.check(&step(&fixture, 0)).await, Ok(Check::Done(_))));

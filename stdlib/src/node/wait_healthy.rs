@@ -117,7 +117,7 @@ impl Action for WaitHealthy {
         let (passes, reason) = match check_once(cx, scope, is_last, &mut history).await {
             Ok(None) if is_last => return conclude(cx, scope, format!("{name} healthy")).await,
             Ok(None) => {
-                (history.passes + 1, format!("{name} looks healthy; confirming that it is stable").into())
+                (history.passes + 1, format!("{name} looks healthy; checking that it is stable").into())
             }
             Ok(Some(problem)) => (0, problem),
             // Right after its start, an apiserver may reject requests that it accepts a second later.
@@ -349,7 +349,7 @@ mod tests {
             for _ in 1..looks {
                 assert_eq!(
                     poll(&cx, &mut handle).await,
-                    format!("{name} looks healthy; confirming that it is stable")
+                    format!("{name} looks healthy; checking that it is stable")
                 );
             }
             assert_eq!(poll(&cx, &mut handle).await, format!("done: {name} healthy"));
@@ -408,15 +408,15 @@ mod tests {
             });
         };
         cx.ports = ports("ActiveState=activating\nSubState=auto-restart");
-        let stable = "node cp1 looks healthy; confirming that it is stable";
+        let stable = "node cp1 looks healthy; checking that it is stable";
         assert_eq!(poll(&cx, &mut handle).await, stable);
-        let loops = "the service kubelet of cp1 does not stay up: auto-restart, last exit code 1";
+        let loops = "kubelet on cp1 is crash-looping: auto-restart, last exit code 1";
         for status in ["True", "True", "Unknown"] {
             ready(status);
             assert_eq!(poll(&cx, &mut handle).await, loops, "{status}");
         }
         cx.ports = ports("ActiveState=active\nSubState=running");
-        assert_eq!(poll(&cx, &mut handle).await, "node cp1 is not Ready");
+        assert_eq!(poll(&cx, &mut handle).await, "node cp1 is NotReady");
         ready("True");
         assert_eq!(poll(&cx, &mut handle).await, stable);
         assert_eq!(poll(&cx, &mut handle).await, "done: node cp1 healthy");
@@ -445,7 +445,7 @@ mod tests {
         poll(&cx, &mut handle).await;
         cluster.down(true);
         let reason = poll(&cx, &mut handle).await;
-        assert!(reason.contains("the API cannot be reached"), "{reason}");
+        assert!(reason.contains("the API server is unreachable"), "{reason}");
         cluster.down(false);
         poll(&cx, &mut handle).await;
         assert_eq!(poll(&cx, &mut handle).await, "done: node cp1 healthy");
@@ -454,14 +454,14 @@ mod tests {
     #[tokio::test]
     async fn reports_the_failed_check_of_the_api() {
         let text = finding("node", |c| c.answer("GET /readyz", 500, json!("x"))).await;
-        assert_eq!(text, "the API is not ready: it answered 500");
+        assert_eq!(text, "the API server is not ready: HTTP 500");
     }
 
     #[tokio::test]
     async fn checks_the_pods_of_a_node_and_not_only_ready() {
         let text =
             finding("node", |c| c.lease("kube-node-lease", "cp1", "2026-11-21T11:59:00.000000Z")).await;
-        assert_eq!(text, "the kubelet of cp1 has not been heard of for 40s");
+        assert_eq!(text, "the kubelet on cp1 has not sent a heartbeat for 40s");
         let unready = |pod: &mut Json| pod["status"]["conditions"][0]["status"] = json!("False");
         let text = finding("node", |c| change(c, &format!("{POD}/kube-proxy-cp1"), unready)).await;
         assert_eq!(text, "kube-proxy-cp1 is not Ready");
@@ -471,7 +471,7 @@ mod tests {
         assert_eq!(text, "kube-scheduler-cp1 is missing");
         // The pods of other nodes do not matter.
         let text = finding("node", |c| change(c, &format!("{POD}/etcd-cp2"), unready)).await;
-        assert_eq!(text, "node cp1 looks healthy; confirming that it is stable");
+        assert_eq!(text, "node cp1 looks healthy; checking that it is stable");
     }
 
     #[tokio::test]
@@ -486,7 +486,7 @@ mod tests {
             let path = format!("{POD}/{pod}");
             move |c: &Cluster| change(c, &path, starting)
         };
-        let well = "control plane looks healthy; confirming that it is stable";
+        let well = "control plane looks healthy; checking that it is stable";
         assert_eq!(finding("control_plane", of("kube-scheduler-cp1")).await, well);
         assert_eq!(finding("control_plane", of("kube-controller-manager-cp2")).await, well);
         for component in ["etcd", "kube-apiserver"] {
@@ -495,7 +495,7 @@ mod tests {
             of(&format!("{component}-cp1"))(&cluster);
             cx.ports = failing(component, "cp1").ports(Some(&cluster));
             let text = poll(&cx, &mut handle).await;
-            assert!(text.starts_with(&format!("the {component} of cp1 is not ready <- ")), "{text}");
+            assert!(text.starts_with(&format!("{component} on cp1 is not ready <- ")), "{text}");
         }
         for scope in ["node", "cluster"] {
             let text = finding(scope, of("kube-scheduler-cp1")).await;
@@ -513,7 +513,7 @@ mod tests {
 
     #[tokio::test]
     async fn asks_etcd_and_the_apiserver_before_their_kubelet_reports_them() {
-        let well = "control plane looks healthy; confirming that it is stable";
+        let well = "control plane looks healthy; checking that it is stable";
         let look = async |pod: &str, state: Json, fixture: Fixture| {
             let cluster = cluster();
             let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
@@ -527,7 +527,7 @@ mod tests {
         let running = || json!({ "running": { "startedAt": "2026-11-21T12:00:00Z" } });
         assert_eq!(look("kube-apiserver-cp1", running(), healthy_servers()).await, well);
         assert_eq!(look("etcd-cp1", running(), healthy_servers()).await, well);
-        let lost = "the etcd of cp1 is not ready <- cannot reach cp1: connection refused";
+        let lost = "etcd on cp1 is not ready <- cannot reach cp1: connection refused";
         assert_eq!(look("etcd-cp1", running(), Fixture::unreachable()).await, lost);
         // kup does not ask a component if its kubelet reports that the container has ended.
         let ended = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
@@ -537,8 +537,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_ready_pod_does_not_prove_that_its_component_works() {
-        let etcd = "the etcd of cp1 is not ready <- context deadline exceeded";
-        let server = "the kube-apiserver of cp1 is not ready <- https://127.0.0.1:6443/readyz answers 500";
+        let etcd = "etcd on cp1 is not ready <- context deadline exceeded";
+        let server = "kube-apiserver on cp1 is not ready <- https://127.0.0.1:6443/readyz returned HTTP 500";
         for scope in ["node", "control_plane", "cluster"] {
             for (component, reason) in [("etcd", etcd), ("kube-apiserver", server)] {
                 let cluster = cluster();
@@ -563,7 +563,10 @@ mod tests {
             while text.contains("looks healthy") {
                 text = poll(&cx, &mut handle).await;
             }
-            assert_eq!(text, format!("node {node} still looks Ready, but its kubelet does not answer"));
+            assert_eq!(
+                text,
+                format!("node {node} still shows Ready, but its kubelet has stopped sending heartbeats")
+            );
         }
     }
 
@@ -572,14 +575,14 @@ mod tests {
         let late = "2026-11-21T11:59:30.000000Z";
         for scope in ["control_plane", "cluster"] {
             let text = finding(scope, |c| c.lease("kube-system", "kube-scheduler", late)).await;
-            assert_eq!(text, "no kube-scheduler has renewed its lease for 15s");
+            assert_eq!(text, "no kube-scheduler has renewed the leader lease for 15s");
         }
     }
 
     #[tokio::test]
     async fn a_component_without_leader_election_needs_no_lease() {
         let late = "2026-11-21T11:59:30.000000Z";
-        let well = "control plane looks healthy; confirming that it is stable";
+        let well = "control plane looks healthy; checking that it is stable";
         let flag = |flag: &'static str| {
             move |c: &Cluster| {
                 c.lease("kube-system", "kube-scheduler", late);
@@ -592,7 +595,7 @@ mod tests {
         };
         assert_eq!(finding("control_plane", flag("--leader-elect=false")).await, well);
         let text = finding("control_plane", flag("--leader-elect=true")).await;
-        assert_eq!(text, "no kube-scheduler has renewed its lease for 15s");
+        assert_eq!(text, "no kube-scheduler has renewed the leader lease for 15s");
         let path = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-scheduler";
         let slow = |seconds: i32| {
             move |c: &Cluster| {
@@ -602,7 +605,7 @@ mod tests {
         };
         assert_eq!(finding("control_plane", slow(60)).await, well);
         let text = finding("control_plane", slow(20)).await;
-        assert_eq!(text, "no kube-scheduler has renewed its lease for 20s");
+        assert_eq!(text, "no kube-scheduler has renewed the leader lease for 20s");
         // There is a configuration file, and the lease has never existed.
         let by_file = flag("--config=/etc/kubernetes/scheduler.yaml");
         let never = |c: &Cluster| {
@@ -626,10 +629,10 @@ mod tests {
         let service = json!({ "metadata": { "name": "v1beta1.metrics.k8s.io" }, "status": { "conditions": [condition] } });
         let path = "/apis/apiregistration.k8s.io/v1/apiservices/v1beta1.metrics.k8s.io";
         let text = finding("cluster", |c| c.put(path, service)).await;
-        assert_eq!(text, "API v1beta1.metrics.k8s.io is not available (MissingEndpoints)");
+        assert_eq!(text, "APIService v1beta1.metrics.k8s.io is unavailable (MissingEndpoints)");
         let text =
             finding("cluster", |c| c.lease("kube-node-lease", "w1", "2026-11-21T11:00:00.000000Z")).await;
-        assert_eq!(text, "the kubelet of w1 has not been heard of for 40s");
+        assert_eq!(text, "the kubelet on w1 has not sent a heartbeat for 40s");
     }
 
     #[tokio::test]
@@ -654,7 +657,7 @@ mod tests {
         // A drain has replaced the pod.
         cluster.remove(&format!("{POD}/metrics-1"));
         crash(&cluster, "metrics-2", 1);
-        assert_eq!(poll(&cx, &mut handle).await, "cluster looks healthy; confirming that it is stable");
+        assert_eq!(poll(&cx, &mut handle).await, "cluster looks healthy; checking that it is stable");
     }
 
     /// Returns a cluster whose leases are valid for a day, and a step that waits for it.
@@ -686,7 +689,7 @@ mod tests {
             }
         }
         for _ in 0..3 {
-            let why = "the kubelet of w1 has not been heard of for 40s";
+            let why = "the kubelet on w1 has not sent a heartbeat for 40s";
             assert_eq!(poll(&cx, &mut handle).await, why);
             cx.ports.clock.sleep(Duration::from_secs(3)).await;
         }

@@ -107,6 +107,6 @@ mod tests {
     fn a_new_node_may_be_smaller_but_must_offer_gpus() {
         let old = "resource cpu 16\nresource nvidia.com/gpu 4\nresource vpc.example/address 9";
         assert_eq!(losses(old, "resource cpu 4\nresource nvidia.com/gpu 1"), [""; 0]);
-        assert_eq!(losses(old, "resource cpu 16"), ["allocatable nvidia.com/gpu is 0 instead of 4"]);
+        assert_eq!(losses(old, "resource cpu 16"), ["allocatable nvidia.com/gpu changed from 4 to 0"]);
     }
 }

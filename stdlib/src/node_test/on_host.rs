@@ -267,6 +267,6 @@ mod tests {
     fn names_what_a_missing_program_leaves_out() {
         let tools = Tools { missing: vec!["nsenter".to_string()], ..Tools::default() };
         assert!(tools.reads_host() && !tools.enters_pods());
-        assert_eq!(tools.untested(), ["the network of pods, because the node has no `nsenter`"]);
+        assert_eq!(tools.untested(), ["pod networking, because the node has no `nsenter`"]);
     }
 }

@@ -211,14 +211,14 @@ mod tests {
     #[test]
     fn one_failed_connection_makes_a_target_flaky() {
         let target = Target::Tcp("10.96.0.1:443".parse().unwrap());
-        let detail = "10.96.0.1:443 does not answer in 1 of 3 attempts".to_string();
+        let detail = "10.96.0.1:443 timed out in 1 of 3 attempts".to_string();
         assert_eq!(result(target, "0 open\n0 silent\n0 open\n"), (FLAKY, detail));
     }
 
     #[test]
     fn servfail_resolves_no_name_but_shows_that_packets_arrive() {
         let server = "10.96.0.10".parse().unwrap();
-        let detail = "10.96.0.10 answers SERVFAIL for a.b".to_string();
+        let detail = "10.96.0.10 returned SERVFAIL for a.b".to_string();
         assert_eq!(result(Target::Lookup(server, "a.b".into()), "0 rcode-2\n"), (FAILED, detail));
         assert_eq!(result(Target::Datagram(server, "a.b".into(), 0), "0 rcode-2\n").0, OK);
     }

@@ -259,7 +259,7 @@ mod tests {
         let lock =
             |node: &str| json!({ "weave.works/kured-node-lock": format!("{{\"nodeID\":\"{node}\"}}") });
         let found = with(image, json!({})).unwrap();
-        assert_eq!(found.text, "kured may reboot a node while another one is upgraded");
+        assert_eq!(found.text, "kured may reboot a node while another one is being upgraded");
         assert!(found.hint.contains("`kubectl -n ops annotate daemonset kured weave.works/kured-node-lock="));
         assert!(with(image, lock("w1")).is_some(), "it reboots w1 just now");
         assert_eq!(with(image, lock("manual")), None);
@@ -280,7 +280,7 @@ mod tests {
         let ceph = check("quay.io/cephcsi/cephcsi:v3.12.2", "v1.34", "refuse").await.unwrap_err();
         assert!(ceph.starts_with("Ceph CSI 3.12.2 is tested with v1.29 to v1.31"), "{ceph}");
         let old = check("registry.k8s.io/csi-vsphere/driver:v1.0.3", "v1.34", "refuse").await.unwrap_err();
-        assert!(old.contains("older than kup's table, which begins with 2.0"), "{old}");
+        assert!(old.contains("older than the first release in kup's data table (2.0)"), "{old}");
     }
 
     #[tokio::test]
@@ -289,11 +289,11 @@ mod tests {
             check("calico/node:v3.20.0", "v1.34", "refuse")
                 .await
                 .unwrap_err()
-                .contains("older than kup's table")
+                .contains("older than the first release in kup's data table")
         );
         assert!(check("calico/node:v3.40.0", "v1.34", "refuse").await.is_ok());
         let gpu = check("nvcr.io/nvidia/gpu-operator:v25.10.0", "v1.34", "refuse").await.unwrap_err();
-        assert!(gpu.starts_with("NVIDIA GPU Operator 25.10.0 is out of support"), "{gpu}");
+        assert!(gpu.starts_with("NVIDIA GPU Operator 25.10.0 is no longer supported"), "{gpu}");
         assert!(check("nvcr.io/nvidia/gpu-operator:v26.3.0", "v1.34", "refuse").await.is_ok());
     }
 
@@ -339,9 +339,9 @@ mod tests {
     #[tokio::test]
     async fn an_add_on_that_has_ended_gets_another_hint() {
         let newest = check("ingress-nginx/controller:v1.15.1", "v1.36", "note").await.unwrap();
-        assert!(newest.contains("To do: ingress-nginx ended in March 2026: move to"), "{newest}");
+        assert!(newest.contains("Fix: ingress-nginx was retired in March 2026; migrate to"), "{newest}");
         let older = check("ingress-nginx/controller:v1.12.1", "v1.35", "note").await.unwrap();
-        assert!(older.ends_with("To do: upgrade these add-ons first"), "{older}");
+        assert!(older.ends_with("Fix: upgrade these add-ons first"), "{older}");
     }
 
     #[tokio::test]
@@ -360,7 +360,7 @@ mod tests {
             let text = judge(image, label.clone(), "v1.34.2").await;
             assert!(text.contains("warning: Calico 3.29.1 is tested with"), "{text}");
             let text = judge(image, json!({}), "v1.34.2").await;
-            assert!(text.contains("warning: Calico has an unknown release"), "{text}");
+            assert!(text.contains("warning: Calico has an unknown version"), "{text}");
         }
         let text = judge("rancher/mirrored-calico-node@sha256:00", label, "v1.34.2+rke2r1").await;
         assert!(text.ends_with("not with v1.34, but RKE2 upgrades the add-ons that it installed"), "{text}");

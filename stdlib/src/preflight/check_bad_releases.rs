@@ -39,12 +39,12 @@ mod tests {
     #[test]
     fn refuses_a_release_that_loses_data() {
         assert!(check("v1.23.4").unwrap_err().contains("may lose data"));
-        assert!(check("v1.30.0").unwrap_err().contains("all kubelets by its defaults, until v1.30.1"));
+        assert!(check("v1.30.0").unwrap_err().contains("all kubelets with the defaults (fixed in v1.30.1)"));
         assert!(check("v1.30.1").is_ok());
-        assert_eq!(check("v1.34.4").unwrap(), "kup knows no problem of v1.34.4 that affects every cluster");
+        assert_eq!(check("v1.34.4").unwrap(), "v1.34.4 has no known bugs that affect every cluster");
         assert_eq!(
             check("v1.34.4+k3s1").unwrap(),
-            "kup knows no problem of v1.34.4+k3s1 that affects every cluster"
+            "v1.34.4+k3s1 has no known bugs that affect every cluster"
         );
     }
 
@@ -71,11 +71,11 @@ mod tests {
                 .contains("warning: v1.34.1: the status of a Job that was once suspended")
         );
         assert!(!check("v1.34.2").unwrap().contains("warning"));
-        assert!(check("v1.35.12").unwrap().contains("; note: v1.35.12: the apiserver needs"));
+        assert!(check("v1.35.12").unwrap().contains("; note: v1.35.12: the API server needs"));
         assert!(
             check("v1.39.0")
                 .unwrap()
-                .ends_with("note: kup's table of bad releases ends before v1.39 (2026-12-20)")
+                .ends_with("note: kup's data table of bad releases does not cover v1.39 (2026-12-20)")
         );
     }
 }

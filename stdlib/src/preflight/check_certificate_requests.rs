@@ -68,10 +68,7 @@ mod tests {
     #[tokio::test]
     async fn reports_an_old_request() {
         let text = check("2026-11-07T04:00:00Z", json!({})).await.unwrap_err();
-        assert_eq!(
-            text,
-            "certificate request csr-1 of system:node:w1 (kubernetes.io/kubelet-serving) waits for approval"
-        );
+        assert_eq!(text, "CSR csr-1 from system:node:w1 (kubernetes.io/kubelet-serving) is pending approval");
     }
 
     #[tokio::test]

@@ -108,18 +108,22 @@ mod tests {
     #[tokio::test]
     async fn reports_the_certificate_that_expires_first() {
         let text = judge(30 * 86400, 3000 * 86400).await.unwrap();
-        assert_eq!(text, "no certificate ends soon; first on n1: apiserver 30 days");
+        assert_eq!(text, "no certificate expires soon; next on n1: apiserver expires in 30 days");
     }
 
     #[tokio::test]
     async fn reports_expiring_certificates_with_a_hint() {
         let failure = judge(36 * 3600, 3000 * 86400).await.unwrap_err();
-        assert_eq!(failure.message, "certificates expire soon: n1: apiserver 36 hours");
+        assert_eq!(failure.message, "certificates expire soon: n1: apiserver expires in 36 hours");
         assert!(failure.hint.contains("std/certs-renew"));
         let failure = judge(-5, 86400).await.unwrap_err();
-        assert_eq!(failure.message, "certificates expire soon: n1: apiserver expired, ca 24 hours");
+        assert_eq!(
+            failure.message,
+            "certificates expire soon: n1: apiserver has expired, ca expires in 24 hours"
+        );
         assert!(
-            failure.hint.contains("never renewed by kubeadm") && failure.hint.contains("std/certs-renew")
+            failure.hint.contains("does not renew CA certificates")
+                && failure.hint.contains("std/certs-renew")
         );
         let failure = judge(300 * 86400, 86400).await.unwrap_err();
         assert!(!failure.hint.contains("std/certs-renew"), "that leaves the authority: {}", failure.hint);

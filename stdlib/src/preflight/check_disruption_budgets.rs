@@ -225,7 +225,7 @@ mod tests {
         let text = judge(|c| budget(c, "web", json!({ "minAvailable": 2 }), 3, 1)).await;
         assert_eq!(text, "1 PDB can be satisfied");
         let text = judge(|c| budget(c, "web", json!({ "maxUnavailable": "10%" }), 3, 0)).await;
-        assert_eq!(text, "1 PDB can be satisfied; now: shop/web needs 2 healthy, has 1");
+        assert_eq!(text, "1 PDB can be satisfied; now: shop/web needs 2 healthy pods, has 1");
     }
 
     #[tokio::test]
@@ -233,12 +233,12 @@ mod tests {
         for (spec, why) in [
             (json!({ "maxUnavailable": 0 }), "allows 0 pods to be unavailable"),
             (json!({ "maxUnavailable": "0%" }), "allows 0% pods to be unavailable"),
-            (json!({ "minAvailable": "100%" }), "wants 100% of 3 pods"),
-            (json!({ "minAvailable": "90%" }), "wants 90% of 3 pods"),
-            (json!({ "minAvailable": 3 }), "wants 3 of 3 pods"),
+            (json!({ "minAvailable": "100%" }), "requires 100% of 3 pods"),
+            (json!({ "minAvailable": "90%" }), "requires 90% of 3 pods"),
+            (json!({ "minAvailable": 3 }), "requires 3 of 3 pods"),
         ] {
             let text = judge(|c| budget(c, "web", spec, 3, 0)).await;
-            assert_eq!(text, format!("no: budget shop/web {why}"));
+            assert_eq!(text, format!("no: PDB shop/web {why}"));
         }
     }
 
@@ -261,7 +261,7 @@ mod tests {
             }
         };
         for spec in [json!({ "maxUnavailable": 1 }), json!({ "minAvailable": "50%" })] {
-            let why = "no: budget shop/web only counts pods with a controller, and its pods have none";
+            let why = "no: PDB shop/web only counts pods with a controller, and its pods have none";
             assert_eq!(judge(without_controllers(spec)).await, why);
         }
         let text = judge(without_controllers(json!({ "minAvailable": 1 }))).await;
@@ -273,7 +273,7 @@ mod tests {
                     "message": "found no controllers for pod", "lastTransitionTime": "2026-11-21T09:12:00Z" }]);
             });
         };
-        let why = "no: budget shop/web cannot be counted: found no controllers for pod";
+        let why = "no: PDB shop/web cannot be counted: found no controllers for pod";
         assert_eq!(judge(failed).await, why);
     }
 
@@ -289,7 +289,7 @@ mod tests {
             }
         };
         for expected in [0, 5] {
-            assert_eq!(judge(changed(3, expected)).await, "no: budget shop/web wants 3 of 3 pods");
+            assert_eq!(judge(changed(3, expected)).await, "no: PDB shop/web requires 3 of 3 pods");
             let text = "1 PDB can be satisfied; now: shop/web allows no eviction until its pods are counted";
             assert_eq!(judge(changed(2, expected)).await, text);
         }
@@ -344,11 +344,11 @@ mod tests {
         let text = judge(|c| of_operator(c, "kubevirt.io/v1", "primary")).await;
         assert_eq!(
             text,
-            "0 of 1 budgets can be met at any time; note: budget shop/db-primary wants 1 of 1 pods; KubeVirt migrates \
-             the virtual machine when its pod is to be evicted"
+            "0 of 1 PDBs can always be satisfied; note: PDB shop/db-primary requires 1 of 1 pods; KubeVirt migrates \
+             the virtual machine when its pod is evicted"
         );
         let text = judge(|c| of_operator(c, "example.com/v1", "primary")).await;
-        assert_eq!(text, "no: budget shop/db-primary wants 1 of 1 pods");
+        assert_eq!(text, "no: PDB shop/db-primary requires 1 of 1 pods");
     }
 
     #[tokio::test]
@@ -356,7 +356,7 @@ mod tests {
         let text = judge(|c| of_operator(c, "postgresql.cnpg.io/v1", "primary")).await;
         assert_eq!(
             text,
-            "no: budget shop/db-primary of CloudNativePG wants 1 of 1 pods, and there is no other instance"
+            "no: PDB shop/db-primary of CloudNativePG requires 1 of 1 pods, and there is no other instance"
         );
         let text = judge(|c| {
             of_operator(c, "postgresql.cnpg.io/v1", "primary");
@@ -367,7 +367,7 @@ mod tests {
             });
         })
         .await;
-        assert!(text.contains("CloudNativePG makes another instance the primary"), "{text}");
+        assert!(text.contains("CloudNativePG promotes another instance to primary"), "{text}");
     }
 
     #[tokio::test]
@@ -382,8 +382,7 @@ mod tests {
         };
         assert_eq!(
             judge(needs(2)).await,
-            "0 of 1 budgets can be met at any time; warning: the drain of w1 cannot end: no other node can take 3 pods of \
-             budget shop/web, which needs 2 healthy of 3. To do: add a node that can run them, or relax the PDB while the node is drained"
+            "0 of 1 PDBs can always be satisfied; warning: the drain of w1 cannot finish: no other node can run 3 pods of PDB shop/web, which needs 2 of 3 healthy. Fix: add a node that can run them, or relax the PDB while the node is drained"
         );
     }
 

@@ -148,10 +148,10 @@ mod tests {
     #[tokio::test]
     async fn reports_members_on_unknown_hosts() {
         let two = external("3.5.24", r#"{"members":[{"ID":1,"name":"e1"},{"ID":2,"name":"e2"}]}"#);
-        assert_eq!(judge(&two, &["e1", "e2"], &[]).await, "2 members of etcd 3.5.24 well, external");
+        assert_eq!(judge(&two, &["e1", "e2"], &[]).await, "2 etcd members healthy (3.5.24, external)");
         assert_eq!(
             judge(&two, &["e1"], &[]).await,
-            "no: etcd has 2 members (e1, e2), and kup knows 1 of their hosts (e1)"
+            "no: etcd has 2 members (e1, e2), but kup knows 1 of their hosts (e1)"
         );
         assert_eq!(judge(&two, &[], &[]).await, "no: the cluster's etcd hosts are unknown");
         let allow = [("unknown", Value::Word("allow".into()))];
@@ -162,7 +162,7 @@ mod tests {
     async fn an_old_external_etcd_is_not_upgraded_by_kubeadm() {
         let old = external("3.5.21", r#"{"members":[{"ID":1,"name":"e1"}]}"#);
         let text = judge(&old, &["e1"], &[]).await;
-        assert!(text.contains("To do: install a newer patch of etcd first, with the tool"), "{text}");
+        assert!(text.contains("Fix: first install a newer etcd patch release with the tool"), "{text}");
         assert!(!text.contains("kubeadm"), "{text}");
     }
 
@@ -182,13 +182,13 @@ mod tests {
             cluster.node("n3", version, false);
             let mut cx = context(&cluster, "", &[]).await;
             cx.ports = servers::rancher(unit, &["n1"]).ports(Some(&cluster));
-            let stopped = "the kube-apiserver of n2 is not ready <- cannot reach n2: connection refused";
+            let stopped = "kube-apiserver on n2 is not ready <- cannot reach n2: connection refused";
             assert_eq!(check(&cx).await.unwrap_err().message, stopped);
             cx.ports = servers::rancher(unit, &["n1", "n2"]).ports(Some(&cluster));
             assert_eq!(check(&cx).await.unwrap(), "etcd on n1, n2");
             join("n2", "False");
             let failure = check(&cx).await.unwrap_err();
-            assert_eq!(failure.message, "the member of n2 does not vote in its etcd");
+            assert_eq!(failure.message, "the etcd member on n2 is not a voting member");
             assert_eq!(*failure.hint, format!("see `journalctl -u {unit}` on n2"));
             let mut stopped = cluster.get("/api/v1/nodes/n2");
             stopped["status"]["conditions"] = json!([
@@ -197,7 +197,7 @@ mod tests {
             ]);
             cluster.put("/api/v1/nodes/n2", stopped);
             let failure = check(&cx).await.unwrap_err();
-            assert_eq!(failure.message, "n2, which has a member of etcd, is not Ready");
+            assert_eq!(failure.message, "n2, which runs an etcd member, is NotReady");
         }
     }
 }

@@ -161,8 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_removed_flags() {
-        let all = "n1: kube-apiserver has --cloud-provider, which is gone since v1.33; n1: kube-apiserver has the feature gate KMSv2, which is \
-            gone since v1.32; n1: kube-apiserver has the admission plugin SecurityContextDeny, which is gone since v1.30";
+        let all = "n1: kube-apiserver uses --cloud-provider, which was removed in v1.33; n1: kube-apiserver sets the feature gate KMSv2, which was removed in v1.32; n1: kube-apiserver uses the admission plugin SecurityContextDeny, which was removed in v1.30";
         assert_eq!(check(APISERVER, "", "", "v1.34").await.unwrap_err(), all);
         assert!(!check(APISERVER, "", "", "v1.31").await.unwrap_err().contains("KMSv2"));
         assert!(check(APISERVER, "", "", "v1.29").await.is_ok());
@@ -174,7 +173,7 @@ mod tests {
         let text = check("", env, "", "v1.35").await.unwrap_err();
         assert_eq!(
             text,
-            "n1: kubelet has --keep-terminated-pod-volumes, which is gone since v1.31: /var/lib/kubelet/kubeadm-flags.env"
+            "n1: kubelet uses --keep-terminated-pod-volumes, which was removed in v1.31: /var/lib/kubelet/kubeadm-flags.env"
         );
     }
 
@@ -186,14 +185,14 @@ mod tests {
             of(&["experimental-initial-corrupt-check", "experimental-compaction-batch-limit", "enable-v2"]);
         let gone = |to: &str| of_component("etcd", &pod, true, to.parse().unwrap());
         assert_eq!(gone("v1.33"), [""; 0]);
-        assert_eq!(gone("v1.36"), ["etcd has --enable-v2, which is gone since v1.34"]);
+        assert_eq!(gone("v1.36"), ["etcd uses --enable-v2, which was removed in v1.34"]);
         assert_eq!(gone("v1.37").len(), 2);
         let args = serde_json::json!([{ "name": "experimental-initial-corrupt-check", "value": "true" }]);
         let cluster = serde_json::json!({ "etcd": { "local": { "extraArgs": args } } });
         assert_eq!(
             of_configuration(&cluster, &[], "v1.37".parse().unwrap()),
             [
-                "the ClusterConfiguration: etcd has --experimental-initial-corrupt-check, which is gone since v1.37"
+                "the ClusterConfiguration: etcd uses --experimental-initial-corrupt-check, which was removed in v1.37"
             ]
         );
         assert_eq!(of_configuration(&cluster, &[], "v1.36".parse().unwrap()), [""; 0]);
@@ -209,7 +208,7 @@ mod tests {
         ] {
             let config = format!("featureGates:\n  {gate}: true\n");
             let text = check("", "", &config, to).await.unwrap_err();
-            assert!(text.contains(&format!("the feature gate {gate}, which is gone since {to}")), "{text}");
+            assert!(text.contains(&format!("the feature gate {gate}, which was removed in {to}")), "{text}");
         }
     }
 
@@ -218,15 +217,15 @@ mod tests {
         let text = check("", "", "featureGates:\n  AppArmor: true\n", "v1.33").await.unwrap_err();
         assert_eq!(
             text,
-            "n1: kubelet has the feature gate AppArmor, which is gone since v1.33: /var/lib/kubelet/config.yaml"
+            "n1: kubelet sets the feature gate AppArmor, which was removed in v1.33: /var/lib/kubelet/config.yaml"
         );
         let text = check("", "", "featureGates:\n  AppArmor: true\n", "v1.32").await.unwrap();
-        assert!(text.starts_with("no component of 1 nodes"), "{text}");
+        assert!(text.starts_with("no flags known to be removed in"), "{text}");
         assert!(
             check("", "", "", "v1.39")
                 .await
                 .unwrap()
-                .contains("note: kup's table of removed flags ends before v1.39")
+                .contains("note: kup's data table of removed flags does not cover v1.39")
         );
     }
 
@@ -235,7 +234,7 @@ mod tests {
         let config = |value: bool| format!("featureGates: {{ ExecProbeTimeout: {value} }}\n");
         assert_eq!(
             check("", "", &config(false), "v1.35").await.unwrap_err(),
-            "n1: kubelet has the feature gate ExecProbeTimeout=false, which is locked to true since v1.35: /var/lib/kubelet/config.yaml"
+            "n1: kubelet sets the feature gate ExecProbeTimeout=false, which is locked to true since v1.35: /var/lib/kubelet/config.yaml"
         );
         assert!(check("", "", &config(false), "v1.34").await.is_ok());
         assert!(check("", "", &config(true), "v1.35").await.is_ok());
@@ -258,8 +257,8 @@ mod tests {
             .file("/d/gates.conf", "featureGates: { AppArmor: true }\n");
         assert_eq!(
             on(fixture, "v1.35").await.unwrap_err(),
-            "n1: kubelet has --pod-infra-container-image, which is gone since v1.35: the unit kubelet or its drop-ins /etc/20-own.conf; \
-             n1: kubelet has the feature gate AppArmor, which is gone since v1.33: /d/gates.conf"
+            "n1: kubelet uses --pod-infra-container-image, which was removed in v1.35: the unit kubelet or its drop-ins /etc/20-own.conf; \
+             n1: kubelet sets the feature gate AppArmor, which was removed in v1.33: /d/gates.conf"
         );
         let changed = Fixture::default().says(SHOW, &(unit("") + "NeedDaemonReload=yes\n"));
         assert!(on(changed, "v1.35").await.unwrap().contains("systemctl daemon-reload"));
@@ -279,7 +278,7 @@ mod tests {
                 "--config=/in/a",
                 old.clone(),
                 "v1.29",
-                "config.k8s.io/v1beta3, which is gone since v1.29: /out/a",
+                "config.k8s.io/v1beta3, which was removed in v1.29: /out/a",
             ),
             ("kube-scheduler", "--config=/in/a", old, "v1.28", ""),
             ("kube-scheduler", "--config=/in/a", plugins("enabled"), "v1.31", "the plugin EBSLimits"),
@@ -327,8 +326,8 @@ mod tests {
         }
         assert_eq!(
             on(fixture, "v1.33").await.unwrap_err(),
-            "the ClusterConfiguration: kube-scheduler has the feature gate SidecarContainers=false, which is locked to true since v1.33; \
-             kube-proxy has the feature gate NFTablesProxyMode=false, which is locked to true since v1.33: the ConfigMap kube-system/kube-proxy"
+            "the ClusterConfiguration: kube-scheduler sets the feature gate SidecarContainers=false, which is locked to true since v1.33; \
+             kube-proxy sets the feature gate NFTablesProxyMode=false, which is locked to true since v1.33: the ConfigMap kube-system/kube-proxy"
         );
     }
 
@@ -347,7 +346,10 @@ mod tests {
             fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
             assert!(on(fixture.clone(), last).await.is_ok(), "{gate}");
             let said = on(fixture, removed).await.unwrap_err();
-            assert!(said.ends_with(&format!("feature gate {gate}, which is gone since {removed}")), "{said}");
+            assert!(
+                said.ends_with(&format!("feature gate {gate}, which was removed in {removed}")),
+                "{said}"
+            );
         }
     }
 }

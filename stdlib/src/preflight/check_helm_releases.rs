@@ -115,11 +115,11 @@ mod tests {
         let text = check(&packed(OLD), "v1.25").await.unwrap_err();
         assert_eq!(
             text,
-            "release shop/web has a PodDisruptionBudget of policy/v1beta1, gone since v1.25, use policy/v1"
+            "release shop/web contains a policy/v1beta1 PodDisruptionBudget, removed in v1.25; use policy/v1"
         );
         assert_eq!(
             check(&packed(OLD), "v1.24").await.unwrap(),
-            "the only Helm release uses no API that v1.24 has removed"
+            "the only Helm release uses no APIs removed in v1.24"
         );
     }
 

@@ -169,7 +169,7 @@ mod tests {
     async fn fails_without_the_configuration_of_kubeadm() {
         let cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
         let failure = super::check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "kube-system has no ConfigMap kubeadm-config");
+        assert_eq!(failure.message, "ConfigMap kube-system/kubeadm-config not found");
         assert_eq!(failure.class, engine::problem::Class::Final);
     }
 
@@ -179,7 +179,7 @@ mod tests {
             check("imageRepository: k8s.gcr.io\ndns:\n  imageRepository: k8s.gcr.io/coredns\n", "", None)
                 .await;
         let text = left.unwrap_err();
-        assert!(text.starts_with("kubeadm pulls from k8s.gcr.io, which has no images of v1.34: its last were of v1.26; see https://"), "{text}");
+        assert!(text.starts_with("kubeadm pulls from k8s.gcr.io, which has no v1.34 images (the last are for v1.26); see https://"), "{text}");
         assert!(text.contains("CoreDNS comes from k8s.gcr.io/coredns"), "{text}");
         let mirror = check("imageRepository: mirror.example/k8s.gcr.io\n", "", None).await;
         assert_eq!(mirror, Ok("images come from mirror.example/k8s.gcr.io".into()));
@@ -191,7 +191,7 @@ mod tests {
         let text = check("imageRepository: mirror.example:5000/k8s\n", "", wanted).await;
         assert_eq!(text, Ok("images come from mirror.example:5000/k8s".into()));
         let text = check("", "", wanted).await.unwrap_err();
-        assert_eq!(text, "kubeadm pulls from registry.k8s.io, and not from mirror.example:5000/k8s");
+        assert_eq!(text, "kubeadm pulls from registry.k8s.io, not from mirror.example:5000/k8s");
     }
 
     #[tokio::test]
@@ -209,8 +209,7 @@ mod tests {
         let text = judge(fixture, to, "imageRepository: m.example/k\n", "", None).await.unwrap_err();
         assert_eq!(
             text,
-            "there is no m.example/k/kube-proxy:v1.34.2; there is no m.example/k/coredns: a copy of registry.k8s.io has it one folder deeper, \
-             which dns.imageRepository names"
+            "image m.example/k/kube-proxy:v1.34.2 not found; image m.example/k/coredns not found: mirrors of registry.k8s.io have it one level deeper; set dns.imageRepository to that path"
         );
     }
 
@@ -220,7 +219,7 @@ mod tests {
         let text = check("etcd:\n  local:\n    imageTag: 3.5.21-0\n", machine, None).await.unwrap();
         assert!(
             text.contains("note: kubeadm keeps etcd at 3.5.21-0")
-                && text.contains("n1: pods are started with k8s.gcr.io/pause:3.6"),
+                && text.contains("n1: the sandbox image is k8s.gcr.io/pause:3.6"),
             "{text}"
         );
         for machine in [
@@ -230,7 +229,7 @@ mod tests {
             let text = check("imageRepository: m/k\n", machine, Some("m/k")).await.unwrap();
             assert!(
                 text.ends_with(
-                    "pods are started with registry.k8s.io/pause:3.10, which the mirror does not have"
+                    "the sandbox image is registry.k8s.io/pause:3.10, which is not from the mirror"
                 ),
                 "{text}"
             );

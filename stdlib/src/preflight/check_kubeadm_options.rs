@@ -251,7 +251,7 @@ mod tests {
         let found = node("/var/run/dockershim.sock", "containerd://1.7.27").unwrap();
         assert_eq!(
             found.text,
-            "w1: its kubelet uses containerd, and kubeadm would ask /var/run/dockershim.sock"
+            "w1: its kubelet uses containerd, but kubeadm would connect to /var/run/dockershim.sock"
         );
         assert!(
             found.hint.ends_with(
@@ -284,7 +284,7 @@ mod tests {
     #[tokio::test]
     async fn warns_about_a_removed_addon() {
         let back =
-            "the cluster has no kube-proxy, so kup lets kubeadm v1.34.2 skip the phase addon/kube-proxy";
+            "the cluster has no kube-proxy, so kup skips the addon/kube-proxy phase of kubeadm v1.34.2";
         assert!(check("v1.34.2", json!({}), &[], [false, true]).unwrap().contains(back));
         let well = "kubeadm v1.34.2 supports the options";
         assert_eq!(check("v1.34.2", json!({}), &["addon/kube-proxy"], [false, true]).unwrap(), well);
@@ -324,7 +324,7 @@ mod tests {
         let text = on("v2", "v1.34.2", &[]).await.unwrap();
         assert!(
             text.contains(
-                "warning: kubeadm v1.34.2 overwrites these changes of coredns: resources.limits.memory"
+                "warning: kubeadm v1.34.2 overwrites these changes to coredns: resources.limits.memory"
             ),
             "{text}"
         );
@@ -348,7 +348,7 @@ mod tests {
         let failure = on("v1", "v1.35.4", &[]).await.unwrap_err();
         assert_eq!(
             failure.message,
-            "n1: control groups v1, with which kubeadm v1.35.4 stops at its check SystemVerification"
+            "n1: cgroups v1 is in use, which fails the SystemVerification preflight check of kubeadm v1.35.4"
         );
         assert!(failure.hint.contains("--set ignore_preflight_errors=SystemVerification"));
         for word in ["SystemVerification", "systemverification", "all"] {

@@ -266,7 +266,7 @@ mod tests {
     async fn refuses_a_cluster_that_kubeadm_did_not_create() {
         let fixture = Fixture::default();
         let failure = super::check(&fixture.step(&[])).await.unwrap_err();
-        assert_eq!(failure.message, "kube-system has no ConfigMap kubeadm-config");
+        assert_eq!(failure.message, "ConfigMap kube-system/kubeadm-config not found");
         assert!(failure.certain);
         let data = json!({ "ClusterConfiguration": "kind: ClusterConfiguration\n" });
         let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": data });
@@ -284,7 +284,10 @@ mod tests {
         assert!(text.contains("has maxPods: 250") && !text.contains("evictionHard"), "{text}");
         assert!(judge(&edited, "refuse", None, Some(&format!("{other}maxPods: 250\n"))).await.is_ok());
         let none = "kind: ClusterConfiguration\nfeatureGates: { PublicKeysECDSA: true }\n";
-        assert!(judge(&edited, "refuse", None, Some(none)).await.is_ok(), "no kubelet is configured anew");
+        assert!(
+            judge(&edited, "refuse", None, Some(none)).await.is_ok(),
+            "the KubeletConfiguration is unchanged"
+        );
     }
 
     #[tokio::test]
@@ -292,13 +295,13 @@ mod tests {
         let well = format!("{KEPT}syncFrequency: 0s\nresolvConf: /etc/resolv.conf\n");
         assert_eq!(
             check(&well, "refuse", None).await.unwrap(),
-            "the kubelets of 1 nodes are as kubeadm would configure them"
+            "the kubelet configuration on 1 node matches kubeadm's"
         );
         let edited = format!("{well}maxPods: 250\nserializeImagePulls: false\n").replace("100Mi", "1Gi");
         let text = check(&edited, "refuse", None).await.unwrap_err();
         assert_eq!(
             text,
-            "n1: /var/lib/kubelet/config.yaml has evictionHard.memory.available: \"1Gi\", and the cluster's configuration \"100Mi\": kubeadm \
+            "n1: /var/lib/kubelet/config.yaml has evictionHard.memory.available: \"1Gi\", but the cluster's configuration has \"100Mi\": kubeadm \
              would change it; n1: /var/lib/kubelet/config.yaml has maxPods: 250, which is not in the \
              cluster's configuration: kubeadm would remove it; n1: /var/lib/kubelet/config.yaml has serializeImagePulls: false, which \
              is not in the cluster's configuration: kubeadm would remove it"
@@ -325,7 +328,7 @@ mod tests {
             assert_eq!(on(fixture, &there, "refuse", None, None).await.is_err(), is_lost, "{line}");
         }
         let text = on(resolved(), KEPT, "refuse", None, None).await.unwrap();
-        assert!(text.contains("warning: n1: /var/lib/kubelet/config.yaml lacks resolvConf"), "{text}");
+        assert!(text.contains("warning: n1: /var/lib/kubelet/config.yaml does not set resolvConf"), "{text}");
     }
 
     #[tokio::test]

@@ -447,13 +447,12 @@ mod tests {
         let full = check(&Machine { left: 4_000_000_000, ..WELL }, "v1.34").await.unwrap_err();
         assert_eq!(
             full,
-            "n1: the disk of /var/lib/kubelet is nearly full, 4 % are left; n1: the disk of /var/lib/kubelet has nearly no inodes, 4 % are \
-             left; n1: the disk of the images is nearly full, 4 % are left"
+            "n1: the filesystem of /var/lib/kubelet is nearly full (4% free); n1: the filesystem of /var/lib/kubelet is low on inodes (4% free); n1: the image filesystem is nearly full (4% free)"
         );
         let etcd = check(&Machine { etcd: 79_000_000_000, ..WELL }, "v1.34").await.unwrap_err();
         assert_eq!(
             etcd,
-            "n1: kubeadm will copy etcd's 73.6 GiB to /etc/kubernetes/tmp, where 74.5 GiB are left"
+            "n1: kubeadm will copy 73.6 GiB of etcd data to /etc/kubernetes/tmp, but only 74.5 GiB is free"
         );
     }
 
@@ -463,15 +462,15 @@ mod tests {
         let machine = Machine { left: 4_000_000_000, config: OWN, ..WELL };
         assert_eq!(check(&machine, "v1.34").await.unwrap(), "1 node meets the requirements");
         let text = check(&Machine { left: 3_000_000_000, ..machine }, "v1.34").await.unwrap_err();
-        assert_eq!(text, "n1: the disk of the images is nearly full, 3 % are left");
+        assert_eq!(text, "n1: the image filesystem is nearly full (3% free)");
         let large = Machine { config: "evictionHard: { imagefs.available: 1T }\n", ..WELL };
-        assert!(check(&large, "v1.34").await.unwrap_err().contains("the disk of the images is nearly full"));
+        assert!(check(&large, "v1.34").await.unwrap_err().contains("the image filesystem is nearly full"));
     }
 
     #[tokio::test]
     async fn warns_of_an_eviction_threshold_that_it_cannot_read() {
         let warning = |value: &str| {
-            format!("warning: n1: kup cannot read the eviction threshold `{value}` of nodefs.available")
+            format!("warning: n1: kup cannot parse the nodefs.available eviction threshold `{value}`")
         };
         for (config, value) in [
             ("evictionHard: { nodefs.available: 5GB }\n", "5GB"),
@@ -479,7 +478,7 @@ mod tests {
             ("evictionHard: { nodefs.available: 5 }\n", "5"),
         ] {
             let text = check(&Machine { config, ..WELL }, "v1.34").await.unwrap();
-            assert!(text.contains(&warning(value)) && text.ends_with("the upgrade can run"), "{text}");
+            assert!(text.contains(&warning(value)) && text.ends_with("does not block the upgrade"), "{text}");
         }
         let flag = Fixture::default().says(SHOW, &unit("--eviction-hard=nodefs.available<much"));
         let text = on(flag, &WELL, "v1.34").await.unwrap();
@@ -500,7 +499,7 @@ mod tests {
     async fn checks_the_runtime_and_cgroups_for_the_target() {
         let old = Machine { runtime: "containerd://1.5.9", ..WELL };
         assert!(check(&old, "v1.25").await.is_ok());
-        assert!(check(&old, "v1.26").await.unwrap_err().contains("CRI v1 only"));
+        assert!(check(&old, "v1.26").await.unwrap_err().contains("requires CRI v1"));
         let warned = check(&WELL, "v1.36").await.unwrap();
         assert!(warned.contains("warning: n1: containerd 1.7.27: v1.35 is the last"), "{warned}");
         assert!(warned.contains("`--set container_runtime=auto`"), "{warned}");
@@ -516,7 +515,7 @@ mod tests {
         assert!(check(&Machine { runtime: "docker://28.5.1", ..WELL }, "v1.34").await.is_ok());
         let first = Machine { cgroup: "v1", ..WELL };
         assert!(check(&first, "v1.34").await.is_ok());
-        assert!(check(&first, "v1.35").await.unwrap_err().contains("control groups v1"));
+        assert!(check(&first, "v1.35").await.unwrap_err().contains("cgroups v1 is in use"));
         assert!(check(&Machine { config: "failCgroupV1: false\n", ..first }, "v1.35").await.is_ok());
     }
 
@@ -531,9 +530,9 @@ mod tests {
     #[tokio::test]
     async fn reports_a_wrong_clock() {
         let text = check(&Machine { clock: -300.0, ..WELL }, "v1.34").await.unwrap_err();
-        assert_eq!(text, "n1: its clock is 300.0 s behind the others");
+        assert_eq!(text, "n1: its clock is 300.0 s behind the other nodes");
         let text = check(&Machine { clock: 300.0, ..WELL }, "v1.34").await.unwrap_err();
-        assert_eq!(text, "n1: its clock is 300.0 s ahead of the others");
+        assert_eq!(text, "n1: its clock is 300.0 s ahead of the other nodes");
         assert!(check(&Machine { clock: 0.9, ..WELL }, "v1.34").await.is_ok());
     }
 
@@ -570,8 +569,8 @@ mod tests {
             .says("du -sB1 /data/etcd/", "79000000000\t/data/etcd/\n");
         assert_eq!(
             on(fixture, &WELL, "v1.34").await.unwrap_err(),
-            "n1: the disk of /data/kubelet is nearly full, 1 % are left; n1: the disk of the images is nearly full, 1 % are left; \
-             n1: kubeadm will copy etcd's 73.6 GiB to /etc/kubernetes/tmp, where 74.5 GiB are left"
+            "n1: the filesystem of /data/kubelet is nearly full (1% free); n1: the image filesystem is nearly full (1% free); \
+             n1: kubeadm will copy 73.6 GiB of etcd data to /etc/kubernetes/tmp, but only 74.5 GiB is free"
         );
     }
 

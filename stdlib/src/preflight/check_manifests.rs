@@ -329,7 +329,7 @@ fn differences<'a>(
                 format!("has {name}={value}: kubeadm would change it to {new}")
             }
             Some(new) if name == DATA_FOLDER => {
-                format!("has {name} {value}: kubeadm would change it to {new}")
+                format!("has the data directory {value}: kubeadm would change it to {new}")
             }
             Some(_) => format!("has a custom value for {name}: kubeadm would change it"),
             None => format!("has {}, which is {sources}: kubeadm would remove it", shown(name, value)),
@@ -406,7 +406,7 @@ mod tests {
     #[tokio::test]
     async fn accepts_the_manifests_of_kubeadm() {
         let text = check(WELL, "refuse").await.unwrap();
-        assert_eq!(text, "the static pods of 1 control planes are as kubeadm would write them");
+        assert_eq!(text, "the static pod manifests on 1 node match kubeadm's");
     }
 
     #[tokio::test]
@@ -425,7 +425,10 @@ mod tests {
         );
         let lacks = WELL.replace("    - --audit-log-path=/var/log/audit.log\n", "");
         let text = check(&lacks, "refuse").await.unwrap();
-        assert!(text.ends_with("lacks --audit-log-path=/var/log/audit.log: kubeadm would add it"), "{text}");
+        assert!(
+            text.ends_with("does not set --audit-log-path=/var/log/audit.log: kubeadm would add it"),
+            "{text}"
+        );
     }
 
     #[tokio::test]
@@ -468,7 +471,7 @@ mod tests {
             .map(|line| format!("/etc/kubernetes/patches/kube-apiserver+json.yaml:{line}\n"))
             .collect();
         let text = with_patches(Fixture::default().says(PATCHES, &shown), &encrypted).await.unwrap();
-        assert_eq!(text, "the static pods of 1 control planes are as kubeadm would write them");
+        assert_eq!(text, "the static pod manifests on 1 node match kubeadm's");
         let other = Fixture::default().says(PATCHES, "/etc/kubernetes/patches/apiserver.yaml:a: b\n");
         let text = with_patches(other, &encrypted).await.unwrap_err();
         assert!(text.contains("which is neither in the ClusterConfiguration nor in /etc/kubernetes/patches: kubeadm would remove it"), "{text}");
@@ -515,7 +518,7 @@ mod tests {
     async fn reports_a_missing_folder_of_patches() {
         let missing = Fixture::default().ends(PATCHES, 2, "", "No such file");
         let text = with_patches(missing, WELL).await.unwrap_err();
-        assert_eq!(text, "n1: there is no folder /etc/kubernetes/patches, and kubeadm would stop there");
+        assert_eq!(text, "n1: directory /etc/kubernetes/patches does not exist, so kubeadm would fail");
     }
 
     #[tokio::test]
@@ -538,7 +541,7 @@ mod tests {
         report.compare_nodes();
         assert_eq!(
             report.found.conclude("well".into(), "look").unwrap(),
-            "well; warning: cp2: /p does not set --v of etcd, as it does on cp1, cp3. To do: add the patch on that node, unless the difference is intended"
+            "well; warning: cp2: /p does not set --v of etcd, as it does on cp1, cp3. Fix: add the patch on that node, unless the difference is intended"
         );
     }
 
@@ -578,8 +581,8 @@ mod tests {
                 let failure = judged(flag, mount, config).await.unwrap_err();
                 assert_eq!(
                     failure.message,
-                    "n1: /etc/kubernetes/manifests/etcd.yaml has the data folder /restored: kubeadm would change it to \
-                     /var/lib/etcd, and etcd would start with old data or without data"
+                    "n1: /etc/kubernetes/manifests/etcd.yaml has the data directory /restored: kubeadm would change it to \
+                     /var/lib/etcd, and etcd would start with stale or empty data"
                 );
                 assert!(
                     failure.hint.contains("etcd.local.dataDir: /restored")
@@ -597,11 +600,11 @@ mod tests {
         let prefix = "apiServer: { extraArgs: { etcd-prefix: /other } }";
         for (component, flag, config, effect) in [
             (APISERVER, "--encryption-provider-config=/e.yaml", "", "encrypted Secrets"),
-            (APISERVER, "--etcd-servers=https://c:2379", external, "would read other data"),
-            (APISERVER, "--etcd-servers=https://c:2379", "", "would read other data"),
-            (APISERVER, "--v=2", prefix, "would read other data"),
+            (APISERVER, "--etcd-servers=https://c:2379", external, "would read different data"),
+            (APISERVER, "--etcd-servers=https://c:2379", "", "would read different data"),
+            (APISERVER, "--v=2", prefix, "would read different data"),
             (APISERVER, "--service-account-issuer=https://own", "networking: { dnsDomain: a }", "tokens"),
-            ("etcd", "--quota-backend-bytes=8000000000", "", "refuses all writes"),
+            ("etcd", "--quota-backend-bytes=8000000000", "", "reject all writes"),
             (
                 "kube-controller-manager",
                 "--cluster-cidr=10.0.0.0/8",

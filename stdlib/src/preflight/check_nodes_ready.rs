@@ -82,11 +82,11 @@ mod tests {
             cluster.node(name, "v1.33.4", name == "cp1");
         }
         let cx = context(&cluster, "", &[]).await;
-        assert_eq!(check(&cx).await.unwrap(), "3 nodes ready");
+        assert_eq!(check(&cx).await.unwrap(), "3 nodes Ready");
         let mut w2 = cluster.get("/api/v1/nodes/w2");
         w2["spec"]["unschedulable"] = json!(true);
         cluster.put("/api/v1/nodes/w2", w2);
-        assert_eq!(check(&cx).await.unwrap(), "3 nodes ready; already cordoned: w2");
+        assert_eq!(check(&cx).await.unwrap(), "3 nodes Ready; already cordoned: w2");
     }
 
     #[tokio::test]
@@ -96,7 +96,10 @@ mod tests {
         cluster.lease("kube-node-lease", "w1", "2026-11-21T11:59:40.000000Z");
         let cx = context(&cluster, "", &[]).await;
         let failure = check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "node w1 still looks Ready, but its kubelet does not answer");
+        assert_eq!(
+            failure.message,
+            "node w1 still shows Ready, but its kubelet has stopped sending heartbeats"
+        );
         let list = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
         cluster.answer(list, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
         assert!(check(&cx).await.unwrap().warnings()[0].contains("`kup rbac`"));
@@ -128,6 +131,6 @@ mod tests {
         }
         let cx = context(&cluster, "", &[]).await;
         let failure = check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "node w1 has DiskPressure; node w2 is not Ready (NodeStatusUnknown)");
+        assert_eq!(failure.message, "node w1 has DiskPressure; node w2 is NotReady (NodeStatusUnknown)");
     }
 }

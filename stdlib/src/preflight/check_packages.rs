@@ -272,7 +272,7 @@ mod tests {
         let fixture = apt("");
         assert_eq!(
             check(&fixture, PackageManager::Apt, "v1.34.4").await,
-            "v1.34.4 is in the repository of 1 node"
+            "v1.34.4 packages are available on 1 node"
         );
         let sent = ["ls -A /etc/apt/sources.list.d", HELPER, "rm -f /tmp/kup-packages-v1.34"];
         assert_eq!(
@@ -288,16 +288,18 @@ mod tests {
         let fixture = fixture.file("/tmp/kup-packages-v1.34", &index()).says(HELPER, "");
         let fixture = fixture.says("rm -f /tmp/kup-packages-v1.34", "");
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
     #[tokio::test]
     async fn reports_a_missing_version_with_the_newest_one() {
         let fixture = apt("").on("n2").says(MADISON, " kubeadm | 1.34.4-1.1 | http://pkgs.example\n");
         let text = check(&fixture, PackageManager::Apt, "v1.34.9").await;
-        let lacks = "no packages of v1.34.9; the newest are of v1.34.4";
+        let lacks = "no packages for v1.34.9; the newest is v1.34.4";
         assert!(
-            text.starts_with(&format!("no: n1: {lacks}; n2: {lacks}; it has no package repository")),
+            text.starts_with(&format!(
+                "no: n1: {lacks}; n2: {lacks}; it has no Kubernetes package repository"
+            )),
             "{text}"
         );
         assert!(
@@ -315,7 +317,7 @@ mod tests {
             KUBERNETES.iter().flat_map(|p| [(*p, "1.33.9"), (*p, "1.33.4")]).map(line).collect();
         let fixture = apt(&madison).on("n2").says(MADISON, &madison);
         let text = check(&fixture, PackageManager::Apt, "v1.33.9").await;
-        assert_eq!(text, "v1.33.9 is in the repositories of 2 nodes");
+        assert_eq!(text, "v1.33.9 packages are available on 2 nodes");
     }
 
     #[tokio::test]
@@ -324,13 +326,13 @@ mod tests {
         let helper = HELPER.replace("http://pkgs.example/", "http://10.0.0.5/");
         let fixture = apt("").says(&helper, "");
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", std::slice::from_ref(&base)).await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
         assert_eq!(fixture.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
         let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,http://10.0.0.5/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
         let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
         let fixture = Fixture::default().on("n1").says(line, listed);
         let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
     #[tokio::test]
@@ -338,14 +340,14 @@ mod tests {
         let keyring = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
         let fixture = apt("").file(keyring, OVER);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        let ended = format!("no: n1: the signing key in {keyring} ended on 2024-11-02");
+        let ended = format!("no: n1: the signing key in {keyring} expired on 2024-11-02");
         assert_eq!(text, format!("{ended}; hint: download the new key: `--set key=fetch`"));
         let fetch = ("key", Value::Word("fetch".into()));
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", &[fetch]).await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
         let fixture = apt("").file(keyring, OTHER);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
     #[tokio::test]
@@ -357,7 +359,7 @@ mod tests {
             Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);
         assert_eq!(
             check(&fixture, PackageManager::Dnf, "v1.34.4").await,
-            "v1.34.4 is in the repository of 1 node"
+            "v1.34.4 packages are available on 1 node"
         );
         // dnf sees this release only after it has read the index again.
         let fresh = format!("{listed}kubeadm.x86_64  1.34.5-150500.1.1  kup\n");
@@ -365,7 +367,7 @@ mod tests {
         let text = check(&fixture, PackageManager::Dnf, "v1.34.5").await;
         assert!(!text.contains("n1"), "{text}");
         let text = check(&fixture, PackageManager::Dnf, "v1.34.6").await;
-        assert!(text.contains("n1: no packages of v1.34.6; the newest are of v1.34.5"), "{text}");
+        assert!(text.contains("n1: no packages for v1.34.6; the newest is v1.34.5"), "{text}");
     }
 
     const UNIT: &str = "systemctl show kubelet -p ExecStart";
@@ -383,7 +385,7 @@ mod tests {
         let fixture = fixture.ends("dpkg -S /usr/local/bin/kubelet", 1, "", "no path found matching pattern");
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         let refused = "no: n1: the kubelet is /usr/local/bin/kubelet, which was not installed from a package; hint: upgrade these \
-                       nodes with the tool that set them up";
+                       nodes with the tool that installed them";
         assert!(text.starts_with(refused), "{text}");
         // A binary in the place of the package's, without the package.
         let none = "dpkg-query: no packages found matching kubelet";
@@ -395,7 +397,7 @@ mod tests {
         );
         let fixture = apt("").says(UNIT, &exec("/usr/bin/kubelet")).says(query, there);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
     #[test]
@@ -423,7 +425,7 @@ mod tests {
             .says("dpkg -S /opt/bin/kubelet", "kubelet: /opt/bin/kubelet\n")
             .says(query, "kubelet 1.33.4-1.1 installed\n");
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
-        assert_eq!(text, "v1.34.4 is in the repository of 1 node");
+        assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
     #[tokio::test]

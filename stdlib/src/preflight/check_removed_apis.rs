@@ -282,24 +282,27 @@ mod tests {
         let text = check(&used, "v1.34", "refuse").await.unwrap_err();
         assert_eq!(
             text,
-            "resource.k8s.io/v1alpha3 resourceclaims was asked for at n1, and is gone since v1.34"
+            "resource.k8s.io/v1alpha3 resourceclaims was requested from n1, but is removed in v1.34"
         );
         assert!(check(&used, "v1.34", "allow").await.unwrap().contains("warning: resource.k8s.io/v1alpha3"));
         let text = check(&used, "v1.33", "refuse").await.unwrap();
-        assert_eq!(text, "1 apiserver saw no client that uses an API that v1.33 has removed");
+        assert_eq!(text, "1 API server saw no requests for APIs removed in v1.33");
     }
 
     #[tokio::test]
     async fn reports_missing_or_young_metrics() {
         let text = check(&fixture(""), "v1.34", "refuse").await.unwrap_err();
-        assert!(text.starts_with("n1: the apiserver does not show its metrics"), "{text}");
+        assert!(text.starts_with("n1: kup cannot read the API server's metrics"), "{text}");
         // The hint fits this finding, and not one about a client.
         let text = check(&fixture(""), "v1.34", "allow").await.unwrap();
-        assert!(text.contains("To do: ask there") && !text.contains("update these clients"), "{text}");
+        assert!(
+            text.contains("Fix: run as root on that node") && !text.contains("update these clients"),
+            "{text}"
+        );
         // The test clock is set to 1.7952624e9.
         let text =
             check(&fixture("process_start_time_seconds 1.7952514e+09\n"), "v1.34", "refuse").await.unwrap();
-        assert!(text.contains("note: the apiserver of n1 has counted for 3 hours only"), "{text}");
+        assert!(text.contains("note: the API server metrics on n1 cover only 3 hours"), "{text}");
     }
 
     #[tokio::test]
@@ -313,7 +316,7 @@ mod tests {
         let text = check(&fixture, "v1.34", "refuse").await.unwrap_err();
         assert_eq!(
             text,
-            "ValidatingAdmissionPolicy deny was applied as admissionregistration.k8s.io/v1beta1, gone since v1.34, use \
+            "ValidatingAdmissionPolicy deny was applied as admissionregistration.k8s.io/v1beta1, removed in v1.34; use \
              admissionregistration.k8s.io/v1"
         );
         let text = check(&fixture, "v1.34", "allow").await.unwrap();

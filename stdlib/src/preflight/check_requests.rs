@@ -71,13 +71,13 @@ mod tests {
             .pod("c", "log", "w1", |pod| pod["metadata"]["ownerReferences"][0]["kind"] = json!("DaemonSet"));
         cluster.pod("d", "ended", "w1", |pod| pod["status"]["phase"] = json!("Succeeded"));
         let cx = context(&cluster, "", &[]).await;
-        assert_eq!(check(&cx).await.unwrap(), "2 of 2 pods that a drain moves have requests");
+        assert_eq!(check(&cx).await.unwrap(), "2 of 2 pods to be evicted have resource requests");
         cluster.pod("shop", "api-5d9-x", "w1", |pod| {
             pod["spec"]["containers"][0]["resources"] = json!({ "requests": { "cpu": "1" } });
             pod["metadata"]["ownerReferences"][0]["name"] = json!("api-5d9");
             pod["metadata"]["labels"]["pod-template-hash"] = json!("5d9");
         });
-        assert!(check(&cx).await.unwrap().ends_with("can overload their next node: shop/api"));
+        assert!(check(&cx).await.unwrap().ends_with("can overload the node they move to: shop/api"));
         let cx = context(&cluster, "", &[("missing", Value::Word("refuse".into()))]).await;
         assert!(check(&cx).await.unwrap_err().message.ends_with("shop/api"));
     }

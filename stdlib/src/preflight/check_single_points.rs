@@ -80,12 +80,12 @@ mod tests {
         let text = check(&cx).await.unwrap();
         assert_eq!(
             text,
-            "checked for single points of failure; note: the only apiserver is on cp1: there is no API while it restarts; note: Deployment \
+            "checked for single points of failure; note: the only API server is on cp1: the API is down while it restarts; note: Deployment \
              kube-system/coredns has one replica: cluster DNS is down while its node is drained; note: single-replica \
              workloads are down while they are rescheduled: StatefulSet shop/db"
         );
         let cx = context(&cluster, "", &[("single", Value::Text("refuse".into()))]).await;
-        assert!(check(&cx).await.unwrap_err().message.starts_with("the only apiserver is on cp1"));
+        assert!(check(&cx).await.unwrap_err().message.starts_with("the only API server is on cp1"));
     }
 
     #[tokio::test]

@@ -300,8 +300,8 @@ mod tests {
     #[test]
     fn accepts_one_minor_up() {
         let nodes = ["cp1 v1.34.4 v1.34.4", "w1 - v1.33.4"];
-        assert_eq!(check(&nodes, "v1.35.2", false), "v1.34.4 to v1.35.2, one minor up");
-        assert_eq!(check(&nodes, "v1.34.6", false), "v1.34.4 to v1.34.6, the same minor");
+        assert_eq!(check(&nodes, "v1.35.2", false), "v1.34.4 to v1.35.2, a minor upgrade");
+        assert_eq!(check(&nodes, "v1.34.6", false), "v1.34.4 to v1.34.6, a patch upgrade");
         assert_eq!(check(&nodes, "v1.36.0", false), "no: v1.34.4 to v1.36.0 skips v1.35");
     }
 
@@ -310,7 +310,7 @@ mod tests {
         let nodes = ["cp1 v1.34.4 v1.34.4", "w1 - v1.34.4"];
         assert_eq!(
             check(&nodes, "v1.34.2", false),
-            "no: the kube-apiserver of cp1 is v1.34.4, newer than v1.34.2"
+            "no: kube-apiserver on cp1 is v1.34.4, newer than v1.34.2"
         );
         assert!(check(&nodes, "v1.33.9", false).starts_with("no: "));
         assert_eq!(check(&nodes, "v1.34.4", false), "already v1.34.4");
@@ -321,16 +321,16 @@ mod tests {
     fn release_candidates_must_be_allowed() {
         let nodes = ["cp1 v1.34.4 v1.34.4"];
         assert_eq!(check(&nodes, "v1.35.0-rc.1", false), "no: v1.35.0-rc.1 is a pre-release");
-        assert_eq!(check(&nodes, "v1.35.0-rc.1", true), "v1.34.4 to v1.35.0-rc.1, one minor up");
+        assert_eq!(check(&nodes, "v1.35.0-rc.1", true), "v1.34.4 to v1.35.0-rc.1, a minor upgrade");
     }
 
     #[test]
     fn refuses_old_kubelets() {
         let check = |kubelet: &str| check(&["cp1 v1.34.4 v1.34.4", kubelet], "v1.35.0", false);
-        assert_eq!(check("w1 - v1.32.0"), "v1.34.4 to v1.35.0, one minor up");
+        assert_eq!(check("w1 - v1.32.0"), "v1.34.4 to v1.35.0, a minor upgrade");
         assert_eq!(
             check("w1 - v1.31.9"),
-            "no: the kubelet of w1 is v1.31.9: too old for v1.35.0, which allows 3 minors"
+            "no: kubelet on w1 is v1.31.9: too old for v1.35.0, which allows a skew of 3 minor versions"
         );
         let old = self::check(&["cp1 v1.26.1 v1.26.1", "w1 - v1.24.0"], "v1.27.0", false);
         assert!(old.contains("allows 2 minors"), "{old}");
@@ -347,7 +347,7 @@ mod tests {
         let failure = old("v1.33.4", "v1.29.4");
         assert_eq!(
             failure.message,
-            "the kubelet of old1 is v1.29.4: too old for v1.33.4, which allows 3 minors; also too old: old2"
+            "kubelet on old1 is v1.29.4: too old for v1.33.4, which allows a skew of 3 minor versions; also too old: old2"
         );
         assert_eq!(failure.hint, replace);
         assert_eq!(old("v1.34.2", "v1.29.4").hint, replace);
@@ -361,14 +361,14 @@ mod tests {
     #[test]
     fn refuses_a_kubelet_newer_than_the_apiserver() {
         let text = check(&["cp1 v1.33.4 v1.33.4", "w1 - v1.34.4"], "v1.34.4", false);
-        assert_eq!(text, "no: the kubelet of w1 is v1.34.4, newer than the apiserver, which is v1.33.4");
+        assert_eq!(text, "no: kubelet on w1 is v1.34.4, newer than the API server (v1.33.4)");
     }
 
     #[test]
     fn the_control_plane_may_be_the_mistake_if_all_workers_are_newer() {
         let hint = |nodes: &[&str]| judged(nodes, "v1.34.4", false).unwrap_err().hint;
         let one = hint(&["cp1 v1.33.4 v1.33.4", "w1 - v1.34.4", "w2 - v1.33.4"]);
-        assert!(one.starts_with("drain the node and install the kubelet"), "{one}");
+        assert!(one.starts_with("drain the node, downgrade the kubelet"), "{one}");
         let workers = hint(&["cp1 v1.33.4 v1.33.4", "w1 - v1.34.4", "w2 - v1.34.2"]);
         assert!(workers.starts_with("the control plane is older than all workers"), "{workers}");
         assert!(workers.ends_with("`kup run std/rollback-worker --set to=v1.33.4`"), "{workers}");
@@ -385,7 +385,7 @@ mod tests {
             };
             let older = hint("v1.34.3", "v1.34.4");
             assert!(older.starts_with("the control plane is older than all workers"), "{older}");
-            assert!(older.ends_with("install v1.33.7 again on their nodes"), "{older}");
+            assert!(older.ends_with("reinstall v1.33.7 on their nodes"), "{older}");
             assert!(!older.contains("std/"), "{older}");
             assert_eq!(hint("v1.33.7", "v1.33.6"), "specify the same or a newer version");
         }
@@ -396,16 +396,16 @@ mod tests {
         let nodes = ["cp1 v1.34.4 v1.34.4", "cp2 v1.33.4 v1.33.4", "w1 - v1.33.4"];
         assert_eq!(
             check(&nodes, "v1.34.4", false),
-            "v1.33.4 to v1.34.4, one minor up; note: etcd goes from 3.5 to 3.6"
+            "v1.33.4 to v1.34.4, a minor upgrade; note: etcd is upgraded from 3.5 to 3.6"
         );
         let external = ["cp1 v1.33.4 v1.33.4 external"];
-        assert_eq!(check(&external, "v1.34.4", false), "v1.33.4 to v1.34.4, one minor up");
+        assert_eq!(check(&external, "v1.34.4", false), "v1.33.4 to v1.34.4, a minor upgrade");
         let left_out = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.4 v1.32.4"];
         assert_eq!(check(&left_out, "v1.34.4", false), "no: v1.32.4 to v1.34.4 skips v1.33 on cp2");
         let two = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.4 v1.32.4", "cp3 v1.32.13 v1.32.13"];
         assert_eq!(check(&two, "v1.34.4", false), "no: v1.32.4 to v1.34.4 skips v1.33 on cp2, cp3");
         let torn = ["cp1 v1.34.4 v1.34.4", "cp2 v1.32.4 v1.32.4"];
-        assert!(check(&torn, "v1.34.4", false).contains("more than one minor apart"));
+        assert!(check(&torn, "v1.34.4", false).contains("more than one minor version apart"));
     }
 
     #[test]
@@ -413,7 +413,7 @@ mod tests {
         let nodes = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.13 v1.32.13", "cp3 v1.33.4 v1.33.4", "w1 - v1.33.4"];
         assert_eq!(
             check(&nodes, "v1.33.4", false),
-            "v1.32.13 to v1.33.4, one minor up; warning: the control plane on cp2 is still v1.32, older \
+            "v1.32.13 to v1.33.4, a minor upgrade; warning: the control plane on cp2 is still v1.32, older \
              than the workers' kubelets; upgrade it first"
         );
     }
@@ -423,10 +423,10 @@ mod tests {
         let new = check(&["cp1 v1.38.0 v1.38.0"], "v1.39.0", false);
         assert_eq!(
             new,
-            "v1.38.0 to v1.39.0, one minor up; note: kup's release data ends before v1.39 (2026-12-28)"
+            "v1.38.0 to v1.39.0, a minor upgrade; note: kup's release data ends before v1.39 (2026-12-28)"
         );
         let old = check(&["cp1 v1.30.0 v1.30.0"], "v1.31.2", false);
-        assert_eq!(old, "v1.30.0 to v1.31.2, one minor up; note: v1.31 is out of support since 2025-11-11");
+        assert_eq!(old, "v1.30.0 to v1.31.2, a minor upgrade; note: v1.31 reached end of life on 2025-11-11");
     }
 
     #[tokio::test]
@@ -439,7 +439,7 @@ mod tests {
         let text = super::check(&cx).await.unwrap();
         assert_eq!(
             text,
-            "v1.33.4 to v1.33.5, the same minor; note: v1.33 is out of support since 2026-06-28"
+            "v1.33.4 to v1.33.5, a patch upgrade; note: v1.33 reached end of life on 2026-06-28"
         );
     }
 
@@ -464,11 +464,11 @@ mod tests {
         };
         let failure = check("v1.32.9", "v1.34.2").await.unwrap_err();
         assert!(
-            failure.message.contains("has the version v1.32.9, but the API servers run v1.33.4"),
+            failure.message.contains("has version v1.32.9, but the API servers run v1.33.4"),
             "{failure:?}"
         );
         assert!(failure.hint.starts_with("set `kubernetesVersion: v1.33.4`"), "{failure:?}");
-        assert!(check("v1.32.9", "v1.33.5").await.unwrap().contains("warning: the ConfigMap kubeadm-config"));
+        assert!(check("v1.32.9", "v1.33.5").await.unwrap().contains("warning: the kubeadm-config ConfigMap"));
         for configured in ["v1.33.1", "v1.34.2", "stable"] {
             assert!(!check(configured, "v1.34.2").await.unwrap().contains("warning"), "{configured}");
         }

@@ -111,7 +111,7 @@ mod tests {
     #[tokio::test]
     async fn warns_about_an_optional_webhook_that_can_delay_leases() {
         let text = with_rule("Ignore", 30, "*", "*").await;
-        assert!(text.contains("can delay the leases of kube-system by 30s"), "{text}");
+        assert!(text.contains("can delay lease renewals in kube-system by 30s"), "{text}");
         assert!(!with_rule("Ignore", 4, "*", "*").await.contains("warning"));
     }
 }

@@ -100,6 +100,6 @@ mod tests {
         assert!(!gone("v1.24") && gone("v1.25") && gone("v1.34"));
         assert!(find("policy/v1", "PodDisruptionBudget", "v1.34".parse().unwrap()).is_none());
         let policy = find("policy/v1beta1", "PodSecurityPolicy", "v1.25".parse().unwrap()).unwrap();
-        assert_eq!(policy.advice(), "gone since v1.25 without a successor");
+        assert_eq!(policy.advice(), "removed in v1.25 with no replacement");
     }
 }

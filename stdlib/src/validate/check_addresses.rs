@@ -61,7 +61,7 @@ mod tests {
         };
         assert_eq!(message("https://shop.example/healthz?a=b@c").await, None);
         for url in ["shop.example", "ftp://shop.example", "https://", "", "https://a b"] {
-            assert_eq!(message(url).await, Some(format!("`{url}` is not an address")));
+            assert_eq!(message(url).await, Some(format!("`{url}` is not an HTTP or HTTPS URL")));
         }
         assert!(!message("https://ops:hunter2@shop.example").await.unwrap().contains("hunter2"));
     }

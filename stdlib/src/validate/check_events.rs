@@ -224,7 +224,7 @@ mod tests {
             format!(
                 "; note: new events for pods that have since recovered or been deleted: FailedMount; \
                  note: new events that are expected during an upgrade: Unhealthy (Pod shop/db-0); \
-                 warning: new event BackOff of Pod shop/web-1, Pod shop/web-2: it failed. To do: {LOOK}"
+                 warning: new BackOff event for Pod shop/web-1, Pod shop/web-2: it failed. Fix: {LOOK}"
             )
         );
         assert_eq!(checked(200, |_| json!({ "metadata": {}, "items": [] })).await, "");

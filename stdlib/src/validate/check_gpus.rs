@@ -92,9 +92,9 @@ mod tests {
 
     #[tokio::test]
     async fn every_node_must_offer_all_its_gpus() {
-        assert_eq!(check(&node("4", "4", true), 4).await, "nodes offer 4 GPUs");
-        assert_eq!(check(&node("4", "3", true), 3).await, "no: n1 offers 3 of 4 GPUs");
-        assert_eq!(check(&node("0", "0", false), 4).await, "no: n1 offers 0 of 4 GPUs");
+        assert_eq!(check(&node("4", "4", true), 4).await, "nodes advertise 4 GPUs");
+        assert_eq!(check(&node("4", "3", true), 3).await, "no: n1 advertises 3 of 4 GPUs");
+        assert_eq!(check(&node("0", "0", false), 4).await, "no: n1 advertises 0 of 4 GPUs");
         assert_eq!(check(&node("0", "0", true), 0).await, "no: n1 has GPUs but advertises none");
         assert_eq!(check(&node("0", "0", false), 0).await, "no node has a GPU");
     }

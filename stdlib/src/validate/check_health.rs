@@ -27,7 +27,7 @@ mod tests {
         cluster.control_plane("cp1", "v1.34.4");
         let mut cx = context(&cluster, "", &[]).await;
         let failure = check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "the etcd of cp1 is not ready <- cannot reach cp1: connection refused");
+        assert_eq!(failure.message, "etcd on cp1 is not ready <- cannot reach cp1: connection refused");
         cx.ports = servers::healthy(&["cp1"]).ports(Some(&cluster));
         assert_eq!(check(&cx).await.unwrap(), "the cluster is healthy");
         cluster.remove("/api/v1/namespaces/kube-system/pods/kube-scheduler-cp1");

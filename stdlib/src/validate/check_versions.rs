@@ -96,10 +96,10 @@ mod tests {
         proxy("v1.33.4");
         let cx = context(&cluster, "", &[("are", Value::Version("v1.34.4".parse().unwrap()))]).await;
         let failure = check(&cx).await.unwrap_err();
-        assert_eq!(failure.message, "not v1.34.4: kubelet of w1 (v1.33.4), kube-proxy (v1.33.4)");
+        assert_eq!(failure.message, "not at v1.34.4: kubelet on w1 (v1.33.4), kube-proxy (v1.33.4)");
         proxy("v1.34.4");
         cluster.node("w1", "v1.34.4", false);
-        assert_eq!(check(&cx).await.unwrap(), "2 nodes and the control plane are v1.34.4");
+        assert_eq!(check(&cx).await.unwrap(), "2 nodes and the control plane run v1.34.4");
     }
 
     #[tokio::test]
@@ -118,7 +118,7 @@ mod tests {
             match check(&cx).await {
                 Ok(said) => {
                     assert!(is_excluded);
-                    assert_eq!(said, "1 node and the control plane are v1.34.4; excluded: win1");
+                    assert_eq!(said, "1 node and the control plane run v1.34.4; excluded: win1");
                 }
                 Err(failure) => assert!(!is_excluded, "{failure:?}"),
             }

@@ -497,20 +497,20 @@ mod tests {
     #[tokio::test]
     async fn reports_only_workloads_that_are_worse_than_before() {
         let fixture = saved().await;
-        let note = "as many pods of 2 workloads are ready as before; note: Deployment shop/web: 2 of 3 pods are ready";
+        let note = "2 workloads as healthy as before; note: Deployment shop/web: 2 of 3 pods are ready";
         assert_eq!(check(&fixture).await, note);
         web(&fixture, 3, 1);
-        assert_eq!(check(&fixture).await, "no: Deployment shop/web: 1 of 3 pods are ready, 2 of 3 before");
+        assert_eq!(check(&fixture).await, "no: Deployment shop/web: 1 of 3 pods are ready (was 2 of 3)");
         // It now wants fewer pods, or has more.
         web(&fixture, 1, 1);
-        assert_eq!(check(&fixture).await, "as many pods of 2 workloads are ready as before");
+        assert_eq!(check(&fixture).await, "2 workloads as healthy as before");
         daemon(&fixture, 5, 4);
         assert_eq!(
             check(&fixture).await,
-            "no: DaemonSet kube-system/cni: 4 of 5 pods are ready, 5 of 5 before"
+            "no: DaemonSet kube-system/cni: 4 of 5 pods are ready (was 5 of 5)"
         );
         fixture.cluster.remove("/apis/apps/v1/namespaces/kube-system/daemonsets/cni");
-        assert!(check(&fixture).await.ends_with("note: DaemonSet kube-system/cni is gone"));
+        assert!(check(&fixture).await.ends_with("note: DaemonSet kube-system/cni was deleted"));
     }
 
     #[tokio::test]
@@ -519,7 +519,7 @@ mod tests {
         web(&fixture, 3, 2);
         let said = super::check(&fixture.step(&[("before", Value::None)])).await.unwrap();
         assert_eq!(said, "Deployment shop/web: 2 of 3 pods are ready; there is no baseline to compare with");
-        assert_eq!(check(&fixture).await, format!("no: there is no {FILE}"));
+        assert_eq!(check(&fixture).await, format!("no: {FILE} does not exist"));
         let other = Fixture::default().file(FILE, r#"{"cluster":"other","run":"r1","at":"","workloads":[]}"#);
         assert_eq!(check(&other).await, format!("no: {FILE} belongs to a different cluster"));
     }
@@ -532,7 +532,7 @@ mod tests {
             "firstTimestamp": timestamp(cx.ports.clock.wall()).to_string(), "involvedObject": { "kind": "Pod", "name": "web-1" } });
         fixture.cluster.answer("GET /api/v1/events", 200, json!({ "metadata": {}, "items": [event] }));
         let text = perform(&WaitWorkloads, &cx).await.unwrap().to_string();
-        assert!(text.contains("; warning: new event BackOff of Pod web-1: it fails"), "{text}");
+        assert!(text.contains("; warning: new BackOff event for Pod web-1: it fails"), "{text}");
     }
 
     #[tokio::test]
@@ -545,7 +545,7 @@ mod tests {
         else {
             panic!("it does not wait")
         };
-        assert_eq!(reason, "DaemonSet kube-system/cni: 3 of 5 pods are ready, 5 of 5 before");
+        assert_eq!(reason, "DaemonSet kube-system/cni: 3 of 5 pods are ready (was 5 of 5)");
         assert_eq!(handle, Value::Number(0));
         let mut with_cordon = step(&fixture, "noted");
         let mut inventory = Inventory::clone(&cx.inventory);
@@ -555,14 +555,14 @@ mod tests {
         else {
             panic!("it does not wait")
         };
-        assert!(reason.ends_with(", 5 of 5 before; cordoned before the run: n1"), "{reason}");
+        assert!(reason.ends_with(" (was 5 of 5); cordoned before the run: n1"), "{reason}");
         daemon(&fixture, 5, 5);
         assert!(
             perform(&WaitWorkloads, &cx)
                 .await
                 .unwrap()
                 .to_string()
-                .starts_with("as many pods of 2 workloads")
+                .starts_with("2 workloads as healthy as before")
         );
     }
 
@@ -595,7 +595,7 @@ mod tests {
             Progress::Pending { reason, .. } => reason,
             Progress::Done(value) => panic!("it does not wait: {value}"),
         };
-        let text = "DaemonSet kube-system/cni: 4 of 5 pods are ready, 5 of 5 before";
+        let text = "DaemonSet kube-system/cni: 4 of 5 pods are ready (was 5 of 5)";
         let pod = "pod kube-system/cni-2 on w2 is not Ready (ContainerCreating)";
         assert_eq!(*reason().await, format!("{text} <- {pod}"));
         // Without the right to list pods, the reason is shorter.

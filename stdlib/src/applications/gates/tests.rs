@@ -123,7 +123,7 @@ fn a_row_that_could_never_find_a_problem_is_refused() {
         ("crd = \"a.b\"\nhealthy = [{ field = \"a\" }]", "has a rule without"),
         (
             "crd = \"a.b\"\npods = \"app\"\nhealthy = [{ field = \"a\", is = [\"b\"] }]",
-            "needs labels with their values in `pods`",
+            "needs key=value labels in `pods`",
         ),
     ] {
         let error = rows(&format!("[[gate]]\nname = \"own\"\n{keys}\n")).unwrap_err();

@@ -2,10 +2,10 @@
 
 use super::*;
 
-const NO_ANSWER: &str = "the webhook policy.shop.io does not answer, and no pod can be created without it";
+const NO_ANSWER: &str = "webhook policy.shop.io is down, and pods cannot be created without it";
 
 const REPAIR: &str =
-    "repair the webhook policy.shop.io, or let it fail open during the upgrade (failurePolicy: Ignore)";
+    "fix webhook policy.shop.io, or let it fail open during the upgrade (failurePolicy: Ignore)";
 
 /// Forecasts the drain of `w1` with a required webhook, which these pods answer.
 fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
@@ -44,7 +44,7 @@ fn a_webhook_on_the_drained_node_can_block_its_own_pods() {
     );
     let blocked = forecast("StatefulSet");
     assert_eq!(blocked.verdict, DrainVerdict::Blocked);
-    assert_eq!(blocked.causes[0].text, format!("budget shop/web needs 3 pods <- {NO_ANSWER}"));
+    assert_eq!(blocked.causes[0].text, format!("PDB shop/web needs 3 pods <- {NO_ANSWER}"));
     assert_eq!(blocked.causes[0].fix, REPAIR);
 }
 
@@ -57,7 +57,7 @@ fn a_budget_is_not_lowered_because_of_a_webhook() {
         (text, fix.to_string())
     };
     let mut table = Table::new();
-    let expected = (format!("budget shop/web needs 2 pods <- {NO_ANSWER}"), REPAIR.to_string());
+    let expected = (format!("PDB shop/web needs 2 pods <- {NO_ANSWER}"), REPAIR.to_string());
     assert_eq!(cause(&table), expected);
     // The webhook has already refused two of the three pods.
     table.pods.truncate(1);
@@ -66,7 +66,7 @@ fn a_budget_is_not_lowered_because_of_a_webhook() {
     let mut table = Table::new();
     table.budgets = vec![budget("web", json!({ "maxUnavailable": 0 }), 3)];
     let change = patch("web", r#"{"spec":{"maxUnavailable":1}}"#);
-    let why = "budget shop/web allows 0 pods to be unavailable".to_string();
+    let why = "PDB shop/web allows 0 pods to be unavailable".to_string();
     assert_eq!(cause(&table), (why, format!("{REPAIR}; {change}")));
     let mut table = Table::new();
     table.budgets.push(other_budget("all", "", json!({ "maxUnavailable": 0 })));

@@ -42,11 +42,11 @@ async fn severities(states: [State; 3]) -> Vec<Severity> {
 async fn each_server_answers_for_itself() {
     assert_eq!(severities([State::Healthy; 3]).await, []);
     for (state, severity, reason) in [
-        (State::StoppedMember, Severity::Member, "the etcd of cp3 is not ready <- no etcd runs on cp3"),
-        (State::FailingMember, Severity::Member, "the etcd of cp3 is not ready <- context deadline exceeded"),
-        (State::FailingApiServer, Severity::ApiServer, "the kube-apiserver of cp3 is not ready <- https://"),
-        (State::NoSudo, Severity::Unknown, "kup cannot ask the etcd of cp3 <- "),
-        (State::Unreachable, Severity::Unknown, "the etcd of cp3 is not ready <- cannot reach cp3"),
+        (State::StoppedMember, Severity::Member, "etcd on cp3 is not ready <- etcd is not running on cp3"),
+        (State::FailingMember, Severity::Member, "etcd on cp3 is not ready <- context deadline exceeded"),
+        (State::FailingApiServer, Severity::ApiServer, "kube-apiserver on cp3 is not ready <- https://"),
+        (State::NoSudo, Severity::Unknown, "kup cannot check etcd on cp3 <- "),
+        (State::Unreachable, Severity::Unknown, "etcd on cp3 is not ready <- cannot reach cp3"),
     ] {
         let found = of_three([State::Healthy, State::Healthy, state], "").await;
         assert!(found.len() == 1 && found[0].0 == severity && found[0].1.starts_with(reason), "{found:?}");
@@ -82,7 +82,7 @@ async fn a_member_on_an_unknown_host_counts() {
     let with = |state| servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("old", state)]);
     let inventory = inventory(&["cp1", "cp2"], true);
     assert_eq!(found(&with(State::Healthy), &inventory, "").await, []);
-    let lost = (Severity::Member, "the etcd member old is not ready".to_string());
+    let lost = (Severity::Member, "etcd member old is not ready".to_string());
     assert_eq!(found(&with(State::Unreachable), &inventory, "").await, [lost]);
 }
 
@@ -107,21 +107,21 @@ async fn kubectl_asks_if_curl_is_missing_or_refused() {
     assert_eq!(found(&refused().ends(KUBECTL, 1, "", error), &inventory, "").await[0].0, Severity::ApiServer);
     assert_eq!(found(&refused(), &inventory, "").await, [], "the server is up, and nothing shows more");
     let (severity, reason) = found(&without_curl(), &inventory, "").await.remove(0);
-    assert!(severity == Severity::Unknown && reason.contains("install it there"), "{reason}");
+    assert!(severity == Severity::Unknown && reason.contains("; install it"), "{reason}");
 }
 
 #[test]
 fn the_plan_names_what_kup_cannot_ask() {
     let names = ["cp1", "cp2"];
     assert_eq!(blind_spots(&inventory(&names, true)), [""; 0]);
-    assert!(blind_spots(&inventory(&names, false))[0].starts_with("kup knows no host of etcd"));
+    assert!(blind_spots(&inventory(&names, false))[0].starts_with("no etcd hosts are known"));
     let hosts = Inventory { cluster: String::new(), ..inventory(&names, true) };
-    assert!(blind_spots(&hosts)[0].starts_with("without a cluster, kup does not ask etcd"));
+    assert!(blind_spots(&hosts)[0].starts_with("without a kubeconfig, kup does not check etcd health"));
     let mut other = inventory(&names, true);
     other.nodes.values_mut().for_each(|node| node.apiserver = None);
-    assert!(blind_spots(&other)[0].starts_with("kup cannot ask the API server of cp1, cp2,"));
+    assert!(blind_spots(&other)[0].starts_with("kup cannot check the API server on cp1, cp2,"));
     other.nodes.values_mut().for_each(|node| node.kubelet = "v1.34.2+k3s1".parse().ok());
     assert_eq!(blind_spots(&other), [""; 0]);
     other.nodes["cp2"].control_plane = false;
-    assert!(blind_spots(&other)[0].starts_with("kup cannot ask the etcd of cp2,"));
+    assert!(blind_spots(&other)[0].starts_with("kup cannot check etcd on cp2,"));
 }

@@ -193,7 +193,7 @@ mod tests {
             "code": 429, "message": "Cannot evict pod as it would violate the pod's disruption budget.",
             "details": { "causes": [{ "reason": "DisruptionBudget", "message": why }] },
         });
-        let text = "PDB shop/db needs 2 healthy, has 1".to_string();
+        let text = "PDB shop/db needs 2 healthy pods, has 1".to_string();
         assert_eq!(answer(status), EvictionResult::Held("db".to_string(), text, RETRY_AFTER));
     }
 

@@ -177,7 +177,7 @@ mod tests {
     fn one_refusal_names_all_permissions_that_a_pod_needs() {
         let failure = refusal(pod("", "Running", true, false));
         let text =
-            "a drain would delete the emptyDirs of shop/web-1, and pods that have no controller: shop/web-1";
+            "a drain would delete the emptyDir data of shop/web-1, and pods without a controller: shop/web-1";
         assert_eq!(failure.message, text);
         assert!(failure.certain, "no step before it changes that");
         let values = Vec::from_iter(failure.hint.values());
@@ -189,6 +189,6 @@ mod tests {
     fn a_pod_of_a_deleted_daemon_set_is_refused_or_evicted() {
         let orphan = pod("DaemonSet", "Running", false, false);
         assert!(matches!(verdict(&orphan, &BTreeSet::new(), BOTH), PodAction::Evict));
-        assert_eq!(refusal(orphan).message, "a drain would delete pods that have no controller: shop/web-1");
+        assert_eq!(refusal(orphan).message, "a drain would delete pods without a controller: shop/web-1");
     }
 }

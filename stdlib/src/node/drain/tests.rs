@@ -76,7 +76,7 @@ async fn a_drain_begins_again_if_someone_has_uncordoned_its_node() {
     cluster.node("w1", "v1.33.4", false);
     cluster.pod("shop", "new-1", "w1", |_| {});
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "someone has uncordoned w1, so its drain begins again");
+    assert_eq!(reason, "w1 was uncordoned by another client, so the drain starts over");
     assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"]["unschedulable"], true);
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(Drain.poll(&cx, &handle).await, Ok(Progress::Done(Value::Text("4 pods evicted".into()))));
@@ -95,7 +95,7 @@ async fn names_a_pod_that_may_take_longer_than_the_timeout() {
     };
     assert_eq!(
         now(&[]).await,
-        "4 pods to evict; pod shop/stream-1 may take 2h to end, and the drain waits 15m: a shorter `grace` ends it earlier"
+        "4 pods to evict; pod shop/stream-1 may take 2h to terminate, but the drain times out after 15m; set a shorter `grace`"
     );
     assert_eq!(now(&[("grace", Value::Duration(600_000))]).await, "4 pods to evict");
 }
@@ -157,7 +157,7 @@ async fn a_drain_notices_pods_that_are_ending_or_blocked() {
     let cx = context(&cluster, "w1", &[]).await;
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required");
     cluster.remove("/api/v1/namespaces/shop/pods/db-1");
     assert_eq!(poll(&cx, &handle).await, None);
     for name in ["db-1", "web-1", "web-2"] {
@@ -166,7 +166,7 @@ async fn a_drain_notices_pods_that_are_ending_or_blocked() {
         });
     }
     let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    assert_eq!((reason.as_str(), cluster.sent(EVICT_DB).len()), ("3 pods are ending", 1));
+    assert_eq!((reason.as_str(), cluster.sent(EVICT_DB).len()), ("3 pods are Terminating", 1));
 }
 
 #[tokio::test]
@@ -176,7 +176,7 @@ async fn a_blocked_pod_does_not_delay_the_others() {
     cluster.answer(EVICT_DB, 429, held());
     let handle = begin(&cx).await;
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required");
     assert_eq!(cluster.get("/api/v1/namespaces/shop/pods/web-2"), Json::Null);
     // No new request after four seconds, but one after five seconds.
     cx.ports.clock.sleep(Duration::from_secs(4)).await;
@@ -208,7 +208,7 @@ async fn explains_what_a_disruption_budget_waits_for() {
         let handle = begin(&cx).await;
         poll(&cx, &handle).await.unwrap().1
     };
-    let held = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay";
+    let held = "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required";
     let pod = "pod shop/db-0 on w2 is not Ready since 2026-11-21 09:12 UTC (ImagePullBackOff)";
     assert_eq!(reason(&cluster).await, format!("{held} <- {pod} <- image shop/db:13 cannot be pulled"));
     for name in ["web-1", "web-2"] {
@@ -232,7 +232,7 @@ async fn names_an_unfinished_eviction_that_uses_up_a_disruption_budget() {
 
     let cx = context(&cluster, "w1", &[]).await;
     let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    assert!(reason.contains("2 must stay <- an eviction of pod shop/db-2 did not finish"), "{reason}");
+    assert!(reason.contains("2 required <- an eviction of pod shop/db-2 did not finish"), "{reason}");
 }
 
 #[tokio::test]
@@ -263,14 +263,14 @@ async fn names_the_failed_node_whose_pod_uses_up_a_disruption_budget() {
         }
         reason
     };
-    let held = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay";
+    let held = "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required";
     assert_eq!(reason().await, format!("{held} <- pod shop/db-0 on w2 is being replaced (and 1 more)"));
     let mut failed = cluster.get("/api/v1/nodes/w3");
     failed["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown" }]);
     cluster.put("/api/v1/nodes/w3", failed);
-    let fix = "repair w3, or, only if its machine is off: \
+    let fix = "fix w3 or, only if it is powered off, run \
                `kubectl taint nodes w3 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`";
-    assert_eq!(reason().await, format!("{held} <- pod shop/db-2 is on w3, which is not ready; {fix}"));
+    assert_eq!(reason().await, format!("{held} <- pod shop/db-2 is on w3, which is NotReady; {fix}"));
     // Another pod has already replaced the one of a ReplicaSet.
     ends("db-2", "w3", "ReplicaSet");
     assert_eq!(reason().await, format!("{held} <- pod shop/db-0 on w2 is being replaced (and 1 more)"));
@@ -304,14 +304,14 @@ async fn names_the_network_without_which_a_new_pod_does_not_start() {
         }
         reason
     };
-    let pod = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay <- pod shop/db-2 on w2 is not Ready (ContainerCreating)";
-    let network = "the network plugin of its node does not work <- cni plugin not initialized";
+    let pod = "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required <- pod shop/db-2 on w2 is not Ready (ContainerCreating)";
+    let network = "the CNI plugin on its node is failing <- cni plugin not initialized";
     assert_eq!(reason().await, format!("{pod} <- {network}"));
     let mut node = cluster.get("/api/v1/nodes/w2");
     node["status"]["conditions"] =
         json!([{ "type": "Ready", "status": "False", "reason": "KubeletNotReady", "message": not_ready }]);
     cluster.put("/api/v1/nodes/w2", node);
-    assert_eq!(reason().await, format!("{pod} <- node w2 is not Ready ({not_ready})"));
+    assert_eq!(reason().await, format!("{pod} <- node w2 is NotReady ({not_ready})"));
 }
 
 #[tokio::test]
@@ -338,8 +338,9 @@ async fn names_the_node_of_a_parallel_drain_that_may_take_a_new_pod() {
     cluster.answer(EVICT_DB, 429, held());
     let cx = context(&cluster, "w1", &[]).await;
     let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    let pod = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay <- pod shop/db-2 is not Ready";
-    let node = "no node takes it: 0/3 nodes are available <- kup has cordoned w2, where this pod could run";
+    let pod = "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required <- pod shop/db-2 is not Ready";
+    let node =
+        "it is unschedulable: 0/3 nodes are available <- kup has cordoned w2, where this pod could run";
     assert_eq!(reason, format!("{pod} <- {node}"));
 }
 
@@ -351,7 +352,7 @@ async fn one_refused_pod_stops_all_evictions_and_uncordons_the_node() {
     });
     let cx = context(&cluster, "w1", &[]).await;
     let refused = Drain.check(&cx).await.unwrap_err();
-    assert!(refused.message.starts_with("a drain would delete the emptyDirs of shop/"), "{refused:?}");
+    assert!(refused.message.starts_with("a drain would delete the emptyDir data of shop/"), "{refused:?}");
     assert_eq!(Drain.start(&cx, &Value::None).await.unwrap_err(), refused);
     assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"], json!({}));
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
@@ -385,7 +386,7 @@ async fn a_pod_with_the_same_name_and_another_uid_is_a_different_pod() {
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
     let (_, note) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(note, "w1 has a new pod, so its drain begins again");
+    assert_eq!(note, "w1 has a new pod, so the drain starts over");
 }
 
 #[tokio::test]
@@ -413,7 +414,7 @@ async fn the_pod_of_kup_is_evicted_last() {
     assert_eq!(cluster.sent(EVICT_KUP), Vec::<Json>::new());
     cluster.remove("/api/v1/namespaces/shop/pods/db-1");
     let reason = step(&cx, &kube, "w1", &mut work, own).await.unwrap().unwrap();
-    assert_eq!(reason, "pod fleet/dev-1 <- no other node can run this pod, in which kup runs");
+    assert_eq!(reason, "pod fleet/dev-1 <- kup runs in this pod, and no other node can run it");
     assert_eq!(cluster.sent(EVICT_KUP), Vec::<Json>::new());
     cluster.node("w2", "v1.33.4", false);
     work.pods.iter_mut().for_each(|victim| victim.retry = Duration::ZERO);
@@ -428,7 +429,7 @@ async fn waits_while_the_api_is_unavailable() {
     let handle = begin(&cx).await;
     cluster.down(true);
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert!(reason.contains("the API cannot be reached"), "{reason}");
+    assert!(reason.contains("the API server is unreachable"), "{reason}");
     cluster.down(false);
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     assert_eq!(poll(&cx, &handle).await, None);
@@ -465,7 +466,7 @@ async fn names_the_finalizers_of_a_pod_that_does_not_end() {
     let handle = begin(&cx).await;
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     let (_, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 does not end <- it waits for its finalizers example.com/hold");
+    assert_eq!(reason, "pod shop/db-1 is stuck Terminating <- it has finalizers: example.com/hold");
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
 }
 
@@ -488,7 +489,7 @@ fn set_ready(cluster: &Cluster, status: &str, reason: &str) {
 }
 
 const SILENT: &str =
-    "node w1 is not Ready (NodeStatusUnknown) since 2026-11-21 11:59 UTC, so it cannot stop its pods";
+    "node w1 is NotReady (NodeStatusUnknown) since 2026-11-21 11:59 UTC, so its pods cannot terminate";
 
 #[tokio::test]
 async fn waits_five_minutes_for_a_silent_node() {
@@ -506,7 +507,7 @@ async fn waits_five_minutes_for_a_silent_node() {
     set_ready(&cluster, "True", "KubeletReady");
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required");
     set_ready(&cluster, "Unknown", "NodeStatusUnknown");
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     cx.ports.clock.sleep(Duration::from_secs(299)).await;
@@ -514,17 +515,21 @@ async fn waits_five_minutes_for_a_silent_node() {
     cx.ports.clock.sleep(Duration::from_secs(1)).await;
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
     assert_eq!((failure.class, failure.message.as_str()), (Class::Final, SILENT));
-    assert_eq!(failure.hint, "`kubectl describe node w1` shows more");
+    assert_eq!(failure.hint, "check `kubectl describe node w1`");
 }
 
 #[tokio::test]
 async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
     let answers = Fixture::default().on("w1").ends("systemctl is-active kubelet", 3, "inactive\n", "");
-    let repair =
-        "on w1, `journalctl -u kubelet` shows the cause, and `systemctl restart kubelet` often repairs it";
+    let repair = "on w1, check `journalctl -u kubelet`; `systemctl restart kubelet` often fixes it";
     for (fixture, is_lasting, cause, hint) in [
-        (answers, true, "its service kubelet is inactive", repair),
-        (Fixture::unreachable(), false, "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
+        (answers, true, "its kubelet service is inactive", repair),
+        (
+            Fixture::unreachable(),
+            false,
+            "cannot reach w1: connection refused",
+            "try `ssh w1 true` from this machine",
+        ),
     ] {
         let cluster = cluster();
         let mut cx = context(&cluster, "w1", &[]).await;
@@ -551,12 +556,12 @@ async fn a_kubelet_that_reports_a_problem_may_still_stop_pods() {
     set_ready(&cluster, "False", "KubeletNotReady");
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db allows no disruptions: 2 healthy, 2 required");
     cluster.pod("shop", "db-1", "w1", |pod| {
         pod["metadata"]["deletionTimestamp"] = json!("2026-11-21T11:58:00Z");
     });
     let (_, reason) = poll(&cx, &handle).await.unwrap();
-    let stuck = "node w1 is not Ready (container runtime is down) since 2026-11-21 11:59 UTC, so it cannot stop its pods";
+    let stuck = "node w1 is NotReady (container runtime is down) since 2026-11-21 11:59 UTC, so its pods cannot terminate";
     assert_eq!(reason, stuck);
 }
 
@@ -567,6 +572,6 @@ async fn a_node_that_was_not_ready_before_the_run_is_drained_like_any_other() {
     let cx = context(&cluster, "w1", &[]).await;
     let handle = begin(&cx).await;
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "3 pods are ending");
+    assert_eq!(reason, "3 pods are Terminating");
     assert_eq!(poll(&cx, &handle).await, None);
 }

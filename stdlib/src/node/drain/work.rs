@@ -182,7 +182,7 @@ mod tests {
         let pod = |name: &str| DrainedPod { target: target(name), ..DrainedPod::default() };
         let mut state = DrainState::new(vec![pod("db-0"), pod("db-1")], vec!["pv-7".into()]);
         let retry = Duration::from_millis(1_795_262_585_123);
-        let why = "PDB shop/db needs 2 healthy, has 1".into();
+        let why = "PDB shop/db needs 2 healthy pods, has 1".into();
         state.pods[1] = PodToEvict { target: target("db-1"), evicted: true, retry, why };
         state
     }
@@ -208,7 +208,7 @@ mod tests {
                 ("why", Value::Text(why.into())),
             ])
         };
-        let waiting = pod("db-1", true, 1_795_262_585_123, "PDB shop/db needs 2 healthy, has 1");
+        let waiting = pod("db-1", true, 1_795_262_585_123, "PDB shop/db needs 2 healthy pods, has 1");
         let handle = record([
             ("total", number(2)),
             ("pods", Value::List(vec![pod("db-0", false, 0, ""), waiting])),

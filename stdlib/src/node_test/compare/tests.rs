@@ -11,65 +11,69 @@ fn compared(before: &str, now: &str, asked: &Asked) -> (Vec<String>, Vec<String>
 #[test]
 fn names_each_kind_of_loss() {
     let cases = [
-        ("test dns ok", "test dns failed", "dns: pods get no answer from the DNS"),
+        ("test dns ok", "test dns failed", "dns: DNS lookups from pods fail"),
         ("address IPv4\naddress IPv6", "address IPv4", "ipv6: pods get no IPv6 address"),
         ("confinement seccomp", "confinement", "seccomp: seccomp does not confine pods"),
         (
             "limit open-files 1048576 1048576",
             "limit open-files 1024 524288",
-            "open-files: the open-files limit in pods is 1024 (hard: 524288) instead of 1048576",
+            "open-files: the open-files limit in pods changed from 1048576 to 1024 (hard: 524288)",
         ),
         (
             "limit locked-memory unlimited unlimited",
             "limit locked-memory 65536 65536",
-            "locked-memory: the locked-memory limit in pods is 65536 instead of unlimited",
+            "locked-memory: the locked-memory limit in pods changed from unlimited to 65536",
         ),
-        ("mtu eth0 9000", "mtu eth0 1500", "mtu: the MTU of eth0 is 1500 instead of 9000"),
+        ("mtu eth0 9000", "mtu eth0 1500", "mtu: the MTU of eth0 changed from 9000 to 1500"),
         (
             "resource memory 16Gi",
             "resource memory 8Gi",
-            "memory: allocatable memory is 8.0Gi instead of 16.0Gi",
+            "memory: allocatable memory changed from 16.0Gi to 8.0Gi",
         ),
         (
             "resource a.com/gpu 64",
             "resource a.com/gpu 63",
-            "a.com/gpu: allocatable a.com/gpu is 63 instead of 64",
+            "a.com/gpu: allocatable a.com/gpu changed from 64 to 63",
         ),
-        ("device gpu.a.com 2", "device", "gpu.a.com: the number of devices of gpu.a.com is 0 instead of 2"),
-        ("handler kata", "handler", "kata: the runtime lacks the handler kata"),
+        ("device gpu.a.com 2", "device", "gpu.a.com: the device count of gpu.a.com changed from 2 to 0"),
+        ("handler kata", "handler", "kata: runtime handler kata is missing"),
         ("csi disk.a.com", "csi", "disk.a.com: the CSI driver disk.a.com is not registered"),
         ("mount /data xfs", "mount", "/data: /data is not mounted"),
         ("mount /data xfs", "mount /data xfs, read-only", "/data: /data is read-only"),
-        ("port 2381 etcd", "port", "port-2381: etcd does not offer port 2381 to the network"),
+        ("port 2381 etcd", "port", "port-2381: etcd no longer listens on port 2381 externally"),
         (
             "port 10250 kubelet\nreached-port 10250 ok",
             "port 10250 kubelet\nreached-port 10250 failed",
-            "port-10250: other nodes cannot reach port 10250 of kubelet",
+            "port-10250: other nodes cannot reach kubelet on port 10250",
         ),
-        ("service iscsid running", "service iscsid failed", "iscsid.service: the service iscsid has failed"),
-        ("service vpn running", "service vpn starting", "vpn.service: the service vpn is still starting"),
-        ("service docker active", "service docker failed", "docker.service: the service docker has failed"),
+        ("service iscsid running", "service iscsid failed", "iscsid.service: service iscsid has failed"),
+        ("service vpn running", "service vpn starting", "vpn.service: service vpn is still starting"),
+        ("service docker active", "service docker failed", "docker.service: service docker has failed"),
         (
             "service iscsid active",
             "service",
-            "iscsid.service: the service iscsid, which volumes need, is not running",
+            "iscsid.service: service iscsid is not running, but volumes depend on it",
         ),
         (
             "csi a.com\ncsi-socket a.com",
             "csi a.com\ncsi-socket",
             "a.com: the CSI driver a.com is not running",
         ),
-        ("test dns flaky", "test dns failed", "dns: pods get no answer from the DNS"),
-        ("registry a.io/b ok", "registry a.io/b login", "a.io: the registry a.io refuses the runtime"),
+        ("test dns flaky", "test dns failed", "dns: DNS lookups from pods fail"),
+        (
+            "registry a.io/b ok",
+            "registry a.io/b login",
+            "a.io: registry a.io denies access to the container runtime",
+        ),
         (
             "runtime config_path own",
             "runtime",
-            "config_path: containerd does not use your setting config_path any more",
+            "config_path: containerd no longer applies your setting config_path",
         ),
         (
             "kubelet --node-ip 10.0.0.1\nown-kubelet --node-ip /etc/default/kubelet",
             "kubelet\nown-kubelet",
-            "node-ip: the kubelet has lost a setting from /etc/default/kubelet: --node-ip is gone",
+            "node-ip: the kubelet lost a setting from /etc/default/kubelet: --node-ip was removed",
         ),
     ];
     for (before, now, loss) in cases {
@@ -103,15 +107,15 @@ fn is_silent_about_what_changes_by_itself_or_is_unknown() {
 #[test]
 fn only_shows_a_harmless_change() {
     let cases = [
-        ("system swap off", "system swap on", "swap is on instead of off"),
+        ("system swap off", "system swap on", "swap changed from off to on"),
         ("mount /media/iso iso9660", "mount", "/media/iso is not mounted"),
-        ("service cron running", "service", "the service cron does not run any more"),
-        ("resource pods 110", "resource pods 105", "allocatable pods is 105 instead of 110"),
-        ("test dns failed", "test dns ok", "repaired: pods get no answer from the DNS"),
+        ("service cron running", "service", "service cron is no longer running"),
+        ("resource pods 110", "resource pods 105", "allocatable pods changed from 110 to 105"),
+        ("test dns failed", "test dns ok", "fixed: DNS lookups from pods fail"),
         (
             "kubelet --v 2\nkubelet maxPods 110",
             "kubelet maxPods 150",
-            "settings of the kubelet: --v is gone, maxPods is 150 instead of 110",
+            "kubelet settings: --v was removed, maxPods changed from 110 to 150",
         ),
     ];
     for (before, now, difference) in cases {
