@@ -421,7 +421,7 @@ mod tests {
         let Ok(Check::Needs { current, .. }) = RestartKubelet.check(&fixture.step(&[])).await else {
             panic!()
         };
-        assert_eq!(current, "systemd does not say when kubelet has started");
+        assert_eq!(current, "systemd reports no start time for kubelet");
     }
 
     #[tokio::test]
