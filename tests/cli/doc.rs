@@ -44,7 +44,7 @@ fn doc_writes_html_pages_with_a_search_into_a_folder() {
     assert!(page("std-node.html").contains("id=\"drain\""));
     assert!(page("language.html").contains("<h2 id=\"stages-and-blocks\">"));
     assert!(page("codes.html").contains("id=\"k0203\""));
-    assert!(page("playbook-std-kubeadm-minor.html").contains("workers out of service at once"));
+    assert!(page("playbook-std-kubeadm-minor.html").contains("how many workers can be unavailable at once"));
     let start = page("index.html");
     for name in ["requirements.html", "language.html", "playbooks.html", "verbs.html", "codes.html"] {
         assert!(start.contains(&format!("<a href=\"{name}\">")), "{name} is not on the start page");

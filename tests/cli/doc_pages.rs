@@ -75,7 +75,7 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     let page = |topic: &str| kup.run(&format!("doc {topic}")).exits(0).stdout;
     assert_eq!(page("rollback"), page("roll-back"));
     assert_eq!(page("upgrade"), page("upgrade-kubeadm"));
-    assert_eq!(page("windows"), page("upgrade-kubeadm"));
+    assert_eq!(page("windows").lines().next().map(str::trim), Some("Maintenance windows"));
     assert_eq!(page("maintenance window"), page("windows"));
     kup.run("doc rollback").says("the verb with the same name, run `kup doc verb rollback`");
     assert_eq!(kup.run("doc rollback --json").exits(0).json()[0]["type"], "verb");
@@ -130,17 +130,17 @@ fn the_reference_of_commands_is_printed_without_its_comment() {
 fn the_old_name_of_a_page_leads_to_the_page_with_its_subject() {
     let kup = Kup::new();
     for (old, heading) in [
-        ("approvals-and-windows", "Approvals and windows"),
+        ("approvals-and-windows", "Approvals"),
         ("etcd-backup", "Restore etcd"),
-        ("follow-a-run", "Follow and monitor a run"),
+        ("follow-a-run", "Follow a run"),
         ("docs/hosts.md", "The hosts file"),
         ("patch-nodes", "Patch nodes"),
-        ("promises", "What kup promises between versions"),
+        ("promises", "Compatibility between kup versions"),
         ("replace-a-node", "Replace a node"),
-        ("shapes", "Shapes"),
-        ("sources", "Sources and newer tables"),
+        ("shapes", "Cluster specs"),
+        ("sources", "Data tables"),
         ("guides/test-in-ci", "Test in CI"),
-        ("way-back", "Keep a way back"),
+        ("way-back", "Keep a rollback window"),
     ] {
         kup.run(&format!("doc {old} --source")).exits(0).prints(&format!("# {heading}\n"));
     }

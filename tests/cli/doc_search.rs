@@ -8,7 +8,7 @@ use crate::support::terminal::Terminal;
 #[test]
 fn a_search_leads_to_pages_that_have_the_word() {
     let kup = Kup::new();
-    for word in ["pdb", "PodDisruptionBudget", "calico", "sudo", "F41"] {
+    for word in ["pdb", "PodDisruptionBudget", "calico", "sudo", "NotReady"] {
         let hits = kup.run(&format!("doc {word}")).exits(0).stdout;
         let best =
             hits.lines().find_map(|row| row.strip_prefix("  kup doc ")?.split(' ').next()).expect(&hits);
