@@ -111,7 +111,7 @@ fn is_file_name(text: &str) -> bool {
 
 /// Runs shell commands at a terminal, where `kup` is the tested binary, and answers some questions with yes. Returns the
 /// exit code and the output. The terminal has no size, so there is no live view.
-fn at_terminal(kup: &Kup, commands: &str, answers: usize) -> (i32, String) {
+pub(super) fn at_terminal(kup: &Kup, commands: &str, answers: usize) -> (i32, String) {
     let script = format!("kup() {{ \"{}\" \"$@\"; }}\n{commands}\n", binary());
     fs::write(kup.path(".commands"), script).unwrap();
     let options = ["-E", "never", "-qec", "bash .commands", "/dev/null"];

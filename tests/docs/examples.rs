@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use operations::options::sim::{EXAMPLE_TARGET, EXAMPLE_VERSION};
 
-use super::at_terminal;
+use super::console::at_terminal;
 use super::help::{all_commands, help_of};
 use crate::support::{Kup, side_by_side, tool};
 
