@@ -42,10 +42,10 @@ fn removed_apis_are_named_with_their_file_and_line() {
     std::os::unix::fs::symlink("..", kup.path("deploy/b/loop")).unwrap();
     let ran = kup.run("check-apis deploy").exits(4).says("no longer serves in 4 of 7 objects");
     expect![[r#"
-        deploy/a.yaml:8: Deployment of extensions/v1beta1 is gone since v1.16, use apps/v1
-        deploy/b/list.YML:6: CronJob of batch/v1beta1 is gone since v1.25, use batch/v1
-        deploy/c.json:3: Ingress of networking.k8s.io/v1beta1 is gone since v1.22, use networking.k8s.io/v1
-        deploy/flows.yaml:1: FlowSchema of flowcontrol.apiserver.k8s.io/v1beta3 is gone since v1.32, use flowcontrol.apiserver.k8s.io/v1
+        deploy/a.yaml:8: extensions/v1beta1 Deployment is removed in v1.16; use apps/v1
+        deploy/b/list.YML:6: batch/v1beta1 CronJob is removed in v1.25; use batch/v1
+        deploy/c.json:3: networking.k8s.io/v1beta1 Ingress is removed in v1.22; use networking.k8s.io/v1
+        deploy/flows.yaml:1: flowcontrol.apiserver.k8s.io/v1beta3 FlowSchema is removed in v1.32; use flowcontrol.apiserver.k8s.io/v1
     "#]]
     .assert_eq(&ran.stdout);
     let found = &kup.run("check-apis deploy/a.yaml --json").exits(4).json()[0]["diagnostics"][0];

@@ -417,7 +417,7 @@ until = 2027-12-31
 clusters = ["stage-2"]
 "#;
     let ran = kup(text).run("fleet manifests").exits(0).says("note: no kubeconfig found");
-    expect![[r##"
+    expect![[r#"
         apiVersion: v1
         kind: Namespace
         metadata:
@@ -434,7 +434,7 @@ clusters = ["stage-2"]
           name: kup
           namespace: "kup"
         ---
-        # The pods keep the journals of their runs in Secrets. They cannot read the Secrets with the credentials.
+        # The pods store their run journals in Secrets. They cannot read the Secrets that hold cluster credentials.
         apiVersion: rbac.authorization.k8s.io/v1
         kind: Role
         metadata:
@@ -500,7 +500,7 @@ clusters = ["stage-2"]
             spec:
               serviceAccountName: kup
               restartPolicy: Never
-              # If the node of a pod is lost, another one continues after half a minute, and not after five.
+              # If a pod's node fails, a new pod takes over after 30 seconds instead of five minutes.
               tolerations:
               - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
               - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
@@ -524,7 +524,7 @@ clusters = ["stage-2"]
               - { name: state, emptyDir: {} }
               - name: snapshots
                 persistentVolumeClaim: {"claimName":"kup"}
-              # Each pod sees only the folder with its number.
+              # Each pod sees only the directory for its own index.
               - name: clusters
                 projected:
                   defaultMode: 0400
@@ -555,7 +555,7 @@ clusters = ["stage-2"]
             spec:
               serviceAccountName: kup
               restartPolicy: Never
-              # If the node of a pod is lost, another one continues after half a minute, and not after five.
+              # If a pod's node fails, a new pod takes over after 30 seconds instead of five minutes.
               tolerations:
               - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
               - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
@@ -579,7 +579,7 @@ clusters = ["stage-2"]
               - { name: state, emptyDir: {} }
               - name: snapshots
                 persistentVolumeClaim: {"claimName":"kup"}
-              # Each pod sees only the folder with its number.
+              # Each pod sees only the directory for its own index.
               - name: clusters
                 projected:
                   defaultMode: 0400
@@ -591,7 +591,7 @@ clusters = ["stage-2"]
                       - { key: "stage-2", path: 1/run }
                   - secret: { name: "stage-1", optional: true, items: [{ key: kubeconfig, path: 0/kubeconfig }, { key: ssh_config, path: 0/ssh_config }, { key: id, path: 0/id }, { key: known_hosts, path: 0/known_hosts }, { key: hosts.toml, path: 0/hosts.toml }] }
                   - secret: { name: "stage-2", optional: true, items: [{ key: kubeconfig, path: 1/kubeconfig }, { key: ssh_config, path: 1/ssh_config }, { key: id, path: 1/id }, { key: known_hosts, path: 1/known_hosts }, { key: hosts.toml, path: 1/hosts.toml }] }
-    "##]]
+    "#]]
     .assert_eq(&ran.stdout);
     let bare = text.replace(
         "snapshots = { persistentVolumeClaim = { claimName = \"kup\" } }",

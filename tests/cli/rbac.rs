@@ -9,7 +9,7 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
     let text = "use std/node\n\nplaybook \"Empty a node\"\n\nstage one {\n  each n in workers {\n    cordon\n    drain\n  }\n}\n";
     let ran = Kup::new().with("empty.kup", text).run("rbac empty.kup --user ann").exits(0);
     expect![[r##"
-        # The minimal permissions for `kup run empty.kup` in the cluster.
+        # Minimal RBAC permissions for `kup run empty.kup`.
         apiVersion: rbac.authorization.k8s.io/v1
         kind: ClusterRole
         metadata:
@@ -137,15 +137,15 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
           kind: User
           name: "ann"
         ---
-        # Optional: kup tests with a dry run whether evicted pods can be created again. This needs `create pods` in all namespaces.
+        # Optional: kup uses a dry run to check that evicted pods can be recreated. This requires `create pods` in all namespaces.
         # RBAC cannot limit it to dry runs, so the user could run pods as any service account. To grant it:
         #   kubectl create clusterrole kup-admission --verb=create --resource=pods
         #   kubectl create clusterrolebinding kup-admission --clusterrole=kup-admission --user=ann
         # If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:
         #   ann ALL=(root) NOPASSWD: ALL
         # To use a password instead, see `kup doc access`.
-        # kup runs these programs as root: crictl, ctr, etcdctl, kubectl, sh.
-        # A shorter list than ALL gives no protection, because `sh` can run any program.
+        # kup runs these binaries as root: crictl, ctr, etcdctl, kubectl, sh.
+        # Restricting sudo to this list adds no protection, because `sh` can run anything.
     "##]]
     .assert_eq(&ran.stdout);
 }

@@ -35,14 +35,14 @@ fn each_pool_has_its_progress_and_a_broken_node_has_its_versions() {
     let kup = Kup::new().with("pools.toml", POOLS);
     kup.run("upgrade v1.37.3 --sim pools.toml --fault F23@app2 --yes").exits(3);
     expect![[r#"
-        nodes: 2 of 6 done, 3 to do, 1 failed
-          pool           done    in progress  to do  kubelets
-          control plane  1 of 1  0            0      v1.37.3
-          app            1 of 3  0            1      v1.37.3 (1), v1.36.8 (2)  failed: app2
-          db             0 of 2  0            2      v1.36.8
+        nodes: 2 of 6 done, 3 pending, 1 failed
+          pool           done    in progress  pending  kubelets
+          control plane  1 of 1  0            0        v1.37.3
+          app            1 of 3  0            1        v1.37.3 (1), v1.36.8 (2)  failed: app2
+          db             0 of 2  0            2        v1.36.8
 
         nodes that need attention:
-          node  pool  state   kubelet                         problem
+          node  pool  state   kubelet                      problem
           app2  app   failed  v1.36.8 (v1.37.3 installed)  `restart kubelet` failed
     "#]]
     .assert_eq(&nodes(&kup));
@@ -54,11 +54,11 @@ fn each_pool_has_its_progress_and_a_broken_node_has_its_versions() {
 
     cut_journal(&kup, "workers/app1/restart-kubelet");
     expect![[r#"
-        nodes: 1 of 6 done, 1 in progress, 4 to do
-          pool           done    in progress  to do  kubelets
-          control plane  1 of 1  0            0      v1.37.3
-          app            0 of 3  1 (app1)     2      v1.36.8
-          db             0 of 2  0            2      v1.36.8
+        nodes: 1 of 6 done, 1 in progress, 4 pending
+          pool           done    in progress  pending  kubelets
+          control plane  1 of 1  0            0        v1.37.3
+          app            0 of 3  1 (app1)     2        v1.36.8
+          db             0 of 2  0            2        v1.36.8
     "#]]
     .assert_eq(&nodes(&kup));
     // All nodes have their downloads by now.
@@ -73,9 +73,9 @@ fn nodes_that_are_rolled_back_have_their_old_version() {
     kup.run("run std/workers-only --sim c.toml --fault F23@w2 --yes").exits(3);
     kup.run("rollback --yes").exits(0);
     expect![[r#"
-        nodes: 0 of 3 done, 1 to do, 2 rolled back
-          pool  done    in progress  to do  kubelets
-          w     0 of 3  0            1      v1.36.8   rolled back: w1, w2
+        nodes: 0 of 3 done, 1 pending, 2 rolled back
+          pool  done    in progress  pending  kubelets
+          w     0 of 3  0            1        v1.36.8   rolled back: w1, w2
     "#]]
     .assert_eq(&nodes(&kup));
 }

@@ -98,21 +98,21 @@ fn the_result_of_each_test_is_printed_with_the_actual_behaviour() {
         ok     ask.kup:9: asked
         FAILED ask.kup:16: wrong
           line 19: expect paused
-            came: done
+            got: done
           line 20: expect 3 changes
-            came: 2 changes; done
+            got: 2 changes; done
           line 21: expect drain on w1
-            came: the plan has no step `drain`
+            got: the plan has no step `drain`
           line 22: expect run command on w2 skipped
-            came: run command true on w2 ran; done
+            got: run command true on w2 ran; done
           line 23: expect run command on w2 before run command on w1
-            came: run command true on w1 began before run command true on w2 was done
+            got: run command true on w1 started before run command true on w2 finished
           line 24: expect no run command
-            came: run command true on w1, run command true on w2
+            got: run command true on w1, run command true on w2
           line 25: expect failure "lost"
-            came: nothing failed; done
+            got: nothing failed; done
           line 26: expect no run command on w1 ran
-            came: run command true on w1
+            got: run command true on w1
     "#]]
     .assert_eq(&ran.stdout);
     let lines = kup.run("test ask.kup --json").exits(2).json();
@@ -171,33 +171,33 @@ fn an_expectation_that_something_did_not_happen_can_fail() {
     expect![[r#"
         FAILED update.kup:32: wrong
           line 34: expect no drain emptydir=refuse ran
-            came: drain on w1
+            got: drain on w1
           line 35: expect no install kubectl, kubelet ran
-            came: install kubelet, kubectl version=v1.33.5 on w1
+            got: install kubelet, kubectl version=v1.33.5 on w1
           line 36: expect no run command "systemctl restart app" ran
-            came: restart the app on w1
+            got: restart the app on w1
           line 37: expect no greet ran
-            came: the greeting on w1
+            got: the greeting on w1
           line 38: expect no greet "hello" ran
-            came: `greet` consists of steps, and a plan does not show its arguments
+            got: `greet` is a task with steps, so its arguments do not appear in the plan
           line 39: expect no run command done
-            came: `done` is an argument of `run command` here; write `ran`, `skipped`, `failed` or `undone`, or put it in quotes
+            got: `done` is an argument of `run command` here; write `ran`, `skipped`, `failed` or `undone`, or put it in quotes
           line 40: expect no soak time ran
-            came: write the value of `time`, as the plan shows it
+            got: write the value of `time`, as the plan shows it
           line 41: expect no soak 10 ran
-            came: `time` of `soak`: expected a duration, found a number
+            got: `time` of `soak`: expected a duration, found a number
           line 42: expect no soak 600s ran
-            came: soak 10m
+            got: soak 10m
           line 43: expect no soak on w1 ran
-            came: `soak` does not run on a node
+            got: `soak` does not run on a node
           line 44: expect no run command on w9 ran
-            came: there is no node `w9`
+            got: unknown node `w9`
           line 45: expect no wait gpus ran
-            came: wait gpus on w1
+            got: wait gpus on w1
           line 46: expect no tell ran
-            came: `on stage update done` ran it, and a test does not see the steps of hooks
+            got: `on stage update done` ran it, but tests cannot see steps in hooks
           line 47: expect done K0801
-            came: only `refused` can have a code; done
+            got: only `refused` can have a code; done
         ok     update.kup:50: right
     "#]]
     .assert_eq(&ran.stdout);
@@ -220,13 +220,13 @@ fn a_run_that_does_not_start_proves_nothing_about_its_steps() {
     expect![[r#"
         FAILED first.kup:8: no plan
           line 10: expect no drain
-            came: refused K0316: this set of nodes is empty
+            got: refused K0316: this set of nodes is empty
           line 11: expect no run command ran
-            came: refused K0316: this set of nodes is empty
+            got: refused K0316: this set of nodes is empty
         ok     first.kup:14: no plan, as expected
         FAILED first.kup:21: another question
           line 24: expect no run command ran
-            came: no step asks `go in?`; the plan asks: go on?
+            got: no step asks `go in?`; the plan asks: go on?
         ok     first.kup:27: no answer
     "#]]
     .assert_eq(&ran.stdout);
@@ -291,10 +291,10 @@ fn the_option_update_writes_the_expected_plan() {
               2 lanes, one at a time
               w1
                 + run command date
-              w2: as w1
+              w2: same as w1
 
-            no way back after ask/w1/run-command: kup does not know what your command changes; give the step an undo block
-            2 changes, 0 to look, 0 done already, 0 not needed
+            no rollback after ask/w1/run-command: kup cannot tell what your command changes; add an undo block to the step
+            2 changes, 0 to check, 0 already done, 0 not needed
           """
         }
     "#]]

@@ -22,39 +22,39 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 11m
           workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 43m
-          a worker may begin while stateless pods start (disable: `turn_off=overlap`)
+          workers may overlap while stateless pods start (disable: `turn_off=overlap`)
 
         verdict: ready with warnings
-          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x
-            to do: add `--set container_runtime=auto`, which upgrades it in the same drain
+          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last Kubernetes version that guarantees support for containerd 1.x
+            fix: add `--set container_runtime=auto`, which upgrades it during the same drain
 
         impact:
-          1 application stops for up to 3m: shop/billing
-          5 others run with fewer pods for a while
-          application          fewest ready pods          in total for  first at
+          1 workload will be down for up to 3m: shop/billing
+          5 others will be temporarily degraded
+          workload             min ready pods             total time    first at
           shop/billing         0 of 1: down               about 3m      app11, after 22m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
           db/kafka             2 of 3                     about 7m      data1, after 21m
           db/postgres          2 of 3                     about 7m      data4, after 27m
           ml/train             3 of 4                     about 22m     gpu1, after 31m
           shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 22m
-          pods on 37 nodes stop, and start again on other nodes
-          the API server on 3 nodes may stop and start again
+          pods on 37 nodes are evicted and rescheduled on other nodes
+          the API server on 3 nodes may restart
 
-        extras: kup moves etcd's leader, patches `--etcd-servers`, stops static pods before a new kubelet, ends old API servers, starts test pods
-          the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them
+        extras: kup moves the etcd leader, patches `--etcd-servers`, stops static pods before kubelet upgrades, stops old API servers, starts test pods
+          these steps are not part of the upstream procedure; see `kup doc control-plane-steps`
 
-        duration: about 54m (between 42m and 3h30m)
+        duration: about 54m (42m to 3h30m)
           44m of work (26m of it waiting for pods), 10m of soak time
           stages: control_plane about 11m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 
-        way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
-          until `kubeadm upgrade apply` starts on cp1 (less than 1m after the start): kup rollback
-          later, for the workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
-          later, for the whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN
-          RUN is the ID of the run
-          with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`
+        rollback: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
+          until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback
+          later, workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
+          later, whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN
+          RUN is the run ID
+          with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`
 
         control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
           order: one at a time
@@ -62,12 +62,12 @@ fn the_details_for_43_nodes_fit_on_one_page() {
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
           order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; try node; uncordon; wait applications
-        workers with GPUs: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
+        GPU workers: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
           order: after the others, one at a time
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods; wait applications
         other steps: wait healthy
 
-        395 changes, 18 checks passed; `--steps` shows each step and each command
+        395 changes, 18 checks passed; use `--steps` to list every step and command
     "#]].assert_eq(&plan.stdout);
 }
 

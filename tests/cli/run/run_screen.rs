@@ -60,22 +60,22 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
     expect![[r#"
         ✓ w1         v1.36.8 → v1.37.3 TIME
         ✗ w2         restart kubelet failed TIME
-                     the kubelet of w2 does not stay up: activating (auto-restart): the
-                     kubelet does not know one of its flags
-                     <- its last error: failed to parse kubelet flag: unknown flag:
+                     kubelet on w2 is crash-looping: activating (auto-restart): the
+                     kubelet was started with an unknown flag
+                     <- last error: failed to parse kubelet flag: unknown flag:
                         --pod-infra-container-image
                      hint: remove the flag from /var/lib/kubelet/kubeadm-flags.env,
                            /etc/default/kubelet or /etc/sysconfig/kubelet
 
         Paused after TIME. 2 of 4 nodes are at v1.37.3.
         cordoned by this run: w2
-        in the simulator, `kup runs repair w2` does the repair
-        No application lacks pods now. The API did not answer for TIME, at most TIME at a
-        time. All times are simulated. `kup logs w2` shows the full output.
+        to simulate the repair, run `kup runs repair w2`
+        All workloads are fully available. The API was down for TIME in total (longest
+        outage: 20s). All times are simulated. See `kup logs w2` for the full output.
 
-          after repairing w2  kup resume
-          continue without w2         kup resume --without w2
-          undo the changes of w2      kup rollback --node w2
+          after repairing w2   kup resume
+          continue without w2  kup resume --without w2
+          roll back w2         kup rollback --node w2
         exit 3
     "#]]
     .assert_eq(&rows_from(&terminal, "✓ w1"));
