@@ -214,7 +214,7 @@ async fn a_lost_data_mount_keeps_the_node_cordoned_even_during_an_outage() {
 async fn routes_storage_services_and_service_updates_must_return() {
     let cases = [
         ("route 192.0.2.0/24 static\n", "", "the route to 192.0.2.0/24 is missing"),
-        ("service multipathd running\n", "", "multipathd is not enabled"),
+        ("service multipathd running\n", "", "multipathd is not running, but volumes depend on it"),
         ("proxy now 9\nproxy synced-all 5\n", "proxy now 99\n", "kube-proxy is not applying Service changes"),
         ("proxy now 9\nproxy synced-all 5\n", "", "node-test@w1:service-updates"),
     ];

@@ -50,7 +50,7 @@ async fn without_the_new_rights_a_run_still_keeps_the_last_pod() {
     for warning in [
         "kup is not allowed to watch pods",
         "kup is not allowed to list statefulsets.apps",
-        "kup is not allowed to list Services",
+        "kup is not allowed to list Services, so it does not remove nodes from load balancers",
     ] {
         assert_eq!(trial.journal().lines().filter(|line| line.contains(warning)).count(), 1, "{warning}");
     }
