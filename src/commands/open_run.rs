@@ -188,6 +188,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
     check_cluster(&cli.context, saved)?;
     let how = match exit {
         Exit::Compensated if !saved.summary().has_failed() => "rolled back",
+        Exit::Done => "done",
         exit => exit.meaning(),
     };
     cli.console.say(&format!("run {} has already finished: {how}", saved.id()));

@@ -97,7 +97,7 @@ impl Verdict {
     /// Returns the verdict for people.
     pub fn text(&self) -> String {
         match (self.is_blocked(), &self.overrun, self.warnings_about(Topic::FailsNow).len()) {
-            (false, Some(_), _) => "does not fit the window".to_string(),
+            (false, Some(_), _) => "does not fit".to_string(),
             (false, None, 1..) => "not ready yet; checked again during the run".to_string(),
             (true, ..) | (false, None, 0) => self.word().replace('_', " "),
         }

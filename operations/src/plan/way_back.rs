@@ -256,7 +256,7 @@ impl LaterRuns<'_> {
                 when: format!("{LATER}whole cluster{from}{remark}"),
                 command: Some(command),
                 is_new_run: true,
-                takes: format!("up to as long as the upgrade ({whole})"),
+                takes: format!("at most as long as the upgrade ({whole})"),
                 loses: format!(
                     "etcd, CoreDNS and the CNI stay on their new versions, and {old} cannot read objects from APIs introduced in {new}"
                 ),
