@@ -252,7 +252,7 @@ mod tests {
             wrong("check", json!({"playbook": "/etc/shadow"}))
                 .contains("cannot be `\"/etc/shadow\"`: A .kup")
         );
-        assert!(wrong("check", json!({"playbook": "a.kup", "fix": true})).contains("no argument `fix`"));
+        assert!(wrong("check", json!({"playbook": "a.kup", "fix": true})).contains("unknown argument `fix`"));
         assert!(
             wrong("plan", json!({"playbook": "a.kup", "sim": "key.TOML"}))
                 .contains("The size of a simulated")

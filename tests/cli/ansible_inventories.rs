@@ -173,7 +173,7 @@ fn an_unclear_inventory_is_refused_without_its_values() {
         ("w1 ansible_host='{{ lookup(\"env\", \"hunter2\") }}'\n", "--set ansible_host=VALUE"),
         ("w1 ansible_user='{{ token }}' token=hunter2\n", "cannot resolve `ansible_user`"),
         ("w1 ansible_port=hunter2\n", "its port is not a number"),
-        ("w1 ansible_host=a\nw2 ansible_host=a\n", "one machine"),
+        ("w1 ansible_host=a\nw2 ansible_host=a\n", "the same SSH destination"),
         ("a:\n  hosts: [hunter2\n", "invalid YAML at line 2"),
         ("a:\n\thosts:\n\t\tw1:\n", "not with tabs"),
         ("a:\n\u{a0}\u{a0}hosts:\n", "line 2 contains a non-breaking space"),
@@ -183,7 +183,7 @@ fn an_unclear_inventory_is_refused_without_its_values() {
         ("w1 ansible_host=ops:hunter2@w1\n", "without a password"),
         ("w1 ansible_user='{{ ansible_user }}'\n", "more than 200 variables"),
         ("w[0:10000]\n", "at most 10000 hosts"),
-        ("a:\n  host:\n    w1:\n", "the group `a` has `host`"),
+        ("a:\n  host:\n    w1:\n", "the group `a` contains `host`"),
         ("a:\n  hosts:\n    w1: { ansible_private_key_file: \"a\\nb\" }\n", "several lines"),
         ("ansible_become_password: hunter2\n", "must have entries"),
         ("a:\n  hosts:\n    w1: ansible_password=hunter2\n", "must have entries"),
@@ -217,7 +217,7 @@ fn other_files_in_a_folder_are_named_without_their_content() {
     let mut ran = kup.run("hosts inv --all --quiet").exits(0);
     assert_eq!(hosts(&ran), ["w1 w1 [Worker]"]);
     for (name, _) in others {
-        ran = ran.says(&format!("kup skips `inv/{name}`"));
+        ran = ran.says(&format!("skipping `inv/{name}`"));
     }
 }
 

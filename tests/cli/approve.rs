@@ -43,7 +43,7 @@ fn a_run_without_a_terminal_pauses_at_each_approval_and_kup_approve_continues_it
     let kup = kup();
     let plan = kup.run("plan --steps app.kup --sim 1+3@v1.33.4").exits(0);
     plan.prints("needs approval after the canaries: has the canary been well? then w2 is next")
-        .prints("needs approval before the first change: tell everybody?")
+        .prints("needs approval: tell everybody?")
         .prints("waits for approvals: it asks 2 times");
     let ran = kup.run(&format!("{RUN} --yes")).exits(3);
     let ran = ran.says("the playbook asks 2 times during the run, and `--yes` does not cover approvals");
@@ -124,6 +124,6 @@ fn a_refused_approval_on_the_terminal_pauses_the_run() {
     let kup = kup();
     let ran = on_a_terminal(&kup, &format!("{RUN} --yes"), "n\\n");
     assert_eq!(ran.code, 3, "{}", ran.stdout);
-    assert!(ran.stdout.contains("refused: has the canary"), "{}", ran.stdout);
+    assert!(ran.stdout.contains("declined: has the canary"), "{}", ran.stdout);
     kup.run("resume --yes").exits(3).prints("asks restart/each");
 }

@@ -47,7 +47,7 @@ fn an_anonymous_copy_can_be_simulated() {
 
 #[test]
 fn hosts_without_a_cluster_cannot_be_copied() {
-    Kup::new().run("capture --sim hosts:db1").exits(2).says("no cluster");
+    Kup::new().run("capture --sim hosts:db1").exits(2).says("not part of a cluster");
 }
 
 #[test]

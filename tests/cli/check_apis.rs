@@ -57,10 +57,12 @@ fn only_the_removals_up_to_the_target_count() {
     let kup = Kup::new().with("flows.yaml", FLOWS);
     kup.run("check-apis flows.yaml --to v1.31").exits(0).says("1 object checked");
     kup.run("check-apis flows.yaml --to 1.32.4").exits(4);
-    kup.run("check-apis flows.yaml --to v1.99").exits(4).says("ends before v1.99");
+    kup.run("check-apis flows.yaml --to v1.99").exits(4).says("does not cover v1.99");
     kup.run("check-apis flows.yaml --to next").exits(2).says("`--to v1.36`");
     let piped = format!("cat flows.yaml | '{}' check-apis -", binary());
-    kup.output(Command::new("sh").args(["-c", &piped])).exits(4).prints("stdin:1: FlowSchema");
+    kup.output(Command::new("sh").args(["-c", &piped]))
+        .exits(4)
+        .prints("stdin:1: flowcontrol.apiserver.k8s.io/v1beta3 FlowSchema");
 }
 
 #[test]
@@ -85,7 +87,10 @@ fn what_cannot_be_checked_never_passes() {
         assert!(!ran.stdout.contains("hunter2"));
     }
     let template = format!("{{{{- if .Values.on }}}}\n{GOOD}---\n{FLOWS}{{{{- end }}}}\n");
-    kup.with("t.yaml", template).run("check-apis t.yaml").exits(4).prints("t.yaml:6: FlowSchema");
+    kup.with("t.yaml", template)
+        .run("check-apis t.yaml")
+        .exits(4)
+        .prints("t.yaml:6: flowcontrol.apiserver.k8s.io/v1beta3 FlowSchema");
 }
 
 #[test]
@@ -93,6 +98,8 @@ fn the_preflight_checks_a_folder_of_manifests() {
     let kup = Kup::new().with("good/a.yaml", GOOD).with("old/a.yaml", format!("{GOOD}---\n{FLOWS}"));
     let plan = "plan --steps std/preflight --sim 1+1@v1.33.4 --set target=v1.34.2 --set manifests=";
     kup.run(&format!("{plan}./good")).exits(0).prints("1 object checked");
-    kup.run(&format!("{plan}./old")).exits(4).says("old/a.yaml:5: FlowSchema");
+    kup.run(&format!("{plan}./old"))
+        .exits(4)
+        .says("old/a.yaml:5: flowcontrol.apiserver.k8s.io/v1beta3 FlowSchema");
     kup.run(&format!("{plan}./missing")).exits(4).says("cannot read ");
 }

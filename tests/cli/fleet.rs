@@ -271,13 +271,13 @@ fn the_next_wave_waits_for_the_soak_and_for_a_person() {
         fleet(&[("canary", 1, "soak = \"2d\""), ("prod", 1, "gate = true"), ("real", 1, "gate = true")]);
     let kup = kup(&text.replace("real-1.sim = \"1+1@v1.33.4\"", ""));
     kup.run("fleet open prod").exits(4).says("wave `prod` cannot start yet: wave `canary` is open");
-    kup.run("fleet run --yes").exits(3).prints("canary  waits until 2").prints("next: kup fleet run");
-    kup.run("fleet open prod").exits(4).says("cannot start yet: wave `canary` waits until");
+    kup.run("fleet run --yes").exits(3).prints("canary  waiting until 2").prints("next: kup fleet run");
+    kup.run("fleet open prod").exits(4).says("cannot start yet: wave `canary` is waiting until");
     let record = kup.state().join("fleets/fleet/fleet.jsonl");
     let text = fs::read_to_string(&record).unwrap();
     // A killed fleet has not recorded that its cluster is done.
     fs::write(&record, text.rsplit_once('\n').unwrap().0).unwrap();
-    kup.run("fleet status").exits(0).prints("canary  waits until 2");
+    kup.run("fleet status").exits(0).prints("canary  waiting until 2");
     fs::write(&record, &text).unwrap();
     make_older(&kup);
     let ran = kup.run("fleet run --yes").exits(3).prints("prod    closed   1 waiting");
@@ -335,7 +335,7 @@ clusters = ["stage-1"]
                   [[budget]]\nname = \"db\"\nnamespace = \"shop\"\nmax_unavailable = 0\n";
     let kup = kup(text).with("budget.toml", budget);
     let ran =
-        kup.run("fleet plan").exits(4).says("not ready: stage-2: check disruption budgets: budget shop/db");
+        kup.run("fleet plan").exits(4).says("not ready: stage-2: check disruption budgets: PDB shop/db");
     let ran = ran.says("next: kup plan std/kubeadm-minor --set target=v1.34.2 --sim budget.toml\n");
     let ran = ran.says("warning: dev-1, stage-1, stage-2: check etcd ").prints("  v1.33.4 -> v1.34.2  ");
     let lines: Vec<Vec<&str>> = ran.stdout.lines().map(|line| line.split("  ").collect()).collect();
@@ -369,7 +369,7 @@ fn a_cluster_that_is_no_context_gets_the_line_for_the_file() {
     let kubeconfig = "apiVersion: v1\nkind: Config\ncontexts: [{name: staging-1, context: {cluster: a}}]\n";
     let text = "playbook = \"app.kup\"\n[[wave]]\nname = \"stage\"\nclusters = [\"staging-9\"]\n";
     let kup = kup(text).with("kc", kubeconfig).with("my-fleet.toml", text).env("KUBECONFIG", "kc");
-    let ran = kup.run("fleet plan").exits(4).says("no context `staging-9` in the kubeconfig");
+    let ran = kup.run("fleet plan").exits(4).says("context `staging-9` not found in the kubeconfig");
     ran.says("add `context = \"staging-1\"` under `[cluster.staging-9]`");
     let ran = kup.run("fleet plan my-fleet.toml").exits(2).says("its file name, `my-fleet`");
     ran.says("`name = \"myfleet\"`");

@@ -234,7 +234,7 @@ fn an_unreachable_cluster_is_named_and_is_no_failure() {
 fn a_canary_that_has_the_version_must_stay_healthy_during_its_soak() {
     let api = Api::start("v1.34.13");
     let kup = api.serve("dev", &in_wave(FLEET, "canary", "soak = \"2h\""));
-    kup.run("fleet apply").exits(0).prints("canary  waits until");
+    kup.run("fleet apply").exits(0).prints("canary  waiting until");
     assert_eq!(status(&kup, "eu")["reason"], "soak");
     let record = kup.state().join("fleets/fleet/fleet.jsonl");
     fs::write(&record, fs::read_to_string(&record).unwrap().replace("\"at\":\"20", "\"at\":\"19")).unwrap();

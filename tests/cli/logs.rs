@@ -45,7 +45,7 @@ fn a_failed_kubelet_has_its_commands_and_its_journal() {
             "w2$ systemctl restart kubelet",
             "w2$ journalctl -u kubelet",
             "unknown flag: --pod-infra-container-image",
-            " failed: the kubelet of w2 ",
+            " failed: kubelet on w2 ",
         ],
     );
     assert!(!w2.contains("== w1") && !w2.contains("cp1$"), "{w2}");
@@ -58,7 +58,7 @@ fn a_failed_kubelet_has_its_commands_and_its_journal() {
     kup.run("report").exits(0).prints("<h2>Output of failed steps</h2>").prints("w2$ journalctl -u kubelet");
 
     kup.run("rollback --node w2 --yes");
-    assert_order(&kup.run("logs w2").exits(0).stdout, &[" failed: the kubelet of w2 ", "== w2 undo of "]);
+    assert_order(&kup.run("logs w2").exits(0).stdout, &[" failed: kubelet on w2 ", "== w2 undo "]);
 }
 
 #[test]
@@ -276,5 +276,5 @@ fn a_run_without_logs_and_an_unknown_node_are_explained() {
     let kup = Kup::new().with("old.kuprun", old);
     kup.run("runs unpack old.kuprun").exits(0);
     kup.run("logs").exits(0).says("this run has no logs").says("--verbose` prints its journal");
-    kup.run("logs w99").exits(2).says("a node `w99`");
+    kup.run("logs w99").exits(2).says("no steps on node `w99`");
 }

@@ -73,7 +73,11 @@ fn mistakes_and_missing_runs_are_answers() {
     let checked = read(&kup, "check", json!({"playbook": "wrong.kup"}));
     assert_eq!(checked["diagnostics"][0]["code"], "K0201");
     for (tool, arguments, piece) in [
-        ("plan", json!({"playbook": "std/kubeadm-minor", "sim": "1+2@v1.33.4"}), "`target` has no value"),
+        (
+            "plan",
+            json!({"playbook": "std/kubeadm-minor", "sim": "1+2@v1.33.4"}),
+            "missing value for `target`",
+        ),
         ("plan", json!({"playbook": "wrong.kup", "sim": "1+2@v1.33.4"}), "unknown verb `drian`"),
         ("check", json!({"playbook": "missing.kup"}), "file not found"),
         ("status", json!({}), "no runs yet"),

@@ -273,7 +273,7 @@ fn a_newer_table_comes_from_a_folder_or_a_package_and_the_plan_names_it() {
     let kup = with_table("2090-01-02").with("books/tables/bad_releases.toml", table("2091-01-02"));
     assert!(!ops(&kup, PLAN).exits(0).stdout.contains("eats pods"));
     let plan = ops(&kup, &format!("export KUP_TABLES=../new; {PLAN}")).exits(0);
-    plan.prints("eats pods").prints("`bad_releases.toml` of 2090-01-02 from `../new`");
+    plan.prints("eats pods").prints("`bad_releases.toml` (2090-01-02) from `../new`");
     let plan = ops(&kup, &format!("kup tables ../new && {PLAN} --json")).exits(0);
     plan.prints("\"known_until\":\"2090-01-02\",\"origin\":\"lib/tables\"");
     sh(&kup, "git init -q books && release v1 && cd ops && kup add ../books@v1").exits(0);
@@ -287,7 +287,7 @@ fn a_broken_table_is_refused_and_an_older_one_is_named() {
     let kup = with_table("2001-01-02").with("bad/bad_releases.toml", table("soon"));
     let plan = ops(&kup, &format!("export KUP_TABLES=../new; {PLAN}"))
         .exits(0)
-        .says("of 2001-01-02 from `../new` is not used");
+        .says("(2001-01-02) from `../new` is not used");
     assert!(!plan.stdout.contains("eats pods"));
     ops(&kup, &format!("export KUP_TABLES=../bad; {PLAN}")).exits(2).says("from `../bad`: line 1");
     ops(&kup, "kup tables ../bad").exits(2).says("cannot use the table `bad_releases.toml`");

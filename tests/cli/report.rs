@@ -91,7 +91,7 @@ fn the_report_of_a_finished_run_has_its_times_changes_and_hashes() {
         "<b>cp1</b>",
         "<td>w1</td><td>install kubelet, kubectl version=v1.34.2</td><td><span class=\"how h-changed\">done</span></td><td>v1.33.4 -&gt; v1.34.2</td>",
         "<h2>Failures</h2>",
-        "<td>w1</td><td>download packages version=v1.34.2</td><td>attempt 1</td><td>lost w1",
+        "<td>w1</td><td>download packages version=v1.34.2</td><td>attempt 1</td><td>lost the connection to w1",
         "<h2>Log</h2>",
         " - started Upgrade a kubeadm cluster",
         &last,
@@ -135,7 +135,7 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
         "</dt><dd><code>kup resume 2",
         "<td>14m58s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 allows no disruptions",
         "<i class=\"takes-back\"",
-        "<td>to be skipped</td><td>workers/w1/drain</td><td>tester@",
+        "<td>skip requested</td><td>workers/w1/drain</td><td>tester@",
         "<td>it&#39;s &lt;b&gt;stuck&lt;/b&gt;</td>",
     ] {
         assert!(page.contains(piece), "`{piece}` is not in the page");

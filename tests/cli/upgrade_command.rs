@@ -129,7 +129,7 @@ fn each_command_explains_the_same_mistakes() {
         kup.run(command).exits(2).says(&format!("specify a version, as in `kup {command} v1."));
         kup.run(&format!("{command} v1.33.5 --way-back 7d {SIM}"))
             .exits(2)
-            .says("`--way-back` does not work");
+            .says("`--way-back` is not supported");
         kup.run(&format!("{command} --sim v1.34 --set target=v1.34.2"))
             .exits(2)
             .says("remove `--set target=");

@@ -94,11 +94,7 @@ const BUDGET: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: { name: o
 fn resume_can_accept_a_finding_of_a_check_in_the_middle_of_a_run() {
     let kup = Kup::new().with("check.kup", BEHIND).with("budget.yaml", BUDGET);
     let paused = kup.run("run check.kup --sim 1+2@v1.33.4 --yes").exits(3);
-    assert!(
-        paused.stdout.contains("failed check disruption budgets: budget default/one"),
-        "{}",
-        paused.stdout
-    );
+    assert!(paused.stdout.contains("failed check disruption budgets: PDB default/one"), "{}", paused.stdout);
     kup.run("status").exits(0).prints("--accept disruption-budget@default/one --why");
     let mut words = offered(&paused);
     words.push("--yes".to_string());

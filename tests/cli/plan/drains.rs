@@ -8,7 +8,7 @@ const PLAN: &str = "plan std/kubeadm-minor --set target=v1.34.2 --sim 3+5@v1.33.
 fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
     let kup = Kup::new();
     let fix = r#"kubectl patch pdb stubborn-w3 -n default --type=merge -p '{"spec":{"maxUnavailable":1}}'"#;
-    let why = "budget default/stubborn-w3 allows 0 pods to be unavailable";
+    let why = "PDB default/stubborn-w3 allows 0 pods to be unavailable";
     kup.run(&format!("{PLAN} --fault F26@w3"))
         .exits(4)
         .says(&format!("{why} [disruption-budget@default/stubborn-w3]\nhint: `{fix}`"));
@@ -43,8 +43,8 @@ fn a_plan_says_which_outage_a_proposed_change_causes() {
         [[budget]]\nname = \"web\"\nmax_unavailable = 1\n[[budget]]\nname = \"pay\"\nmin_available = 2\n";
     let kup = Kup::new().with("p.toml", shape);
     let plan = kup.run("plan std/kubeadm-minor --set target=v1.34.2 --sim p.toml");
-    plan.prints("After that change, default/web has 0 of 4 pods until the node is back\n")
-        .says("After that change, default/pay has 0 of 2 pods until the node is back\n");
+    plan.prints("After that change, default/web runs 0 of 4 replicas until the node is back\n")
+        .says("After that change, default/pay runs 0 of 2 replicas until the node is back\n");
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_plan_considers_how_long_pods_need_until_they_are_ready() {
         kup.run("plan std/node-reboot --steps --set always=true --sim c.toml").exits(0)
     };
     with("name = \"kafka\"\nstartup = \"20m\"\n[[budget]]\nname = \"kafka\"\nmax_unavailable = 1\n")
-        .prints("budget default/kafka needs 2 of its 3 pods")
+        .prints("PDB default/kafka needs 2 of its 3 pods")
         .prints("default/kafka: the run will pause at w3");
     with("name = \"api\"\nstartup = \"5m\"\n").prints("it waits for new pods of default/api");
 }
@@ -180,7 +180,7 @@ fn the_proposed_budget_keeps_the_majority_of_a_queue_whose_nodes_go_together() {
     };
     let job = "std/kubeadm-minor --set target=v1.37.3 --set batch=2 --sim c.toml";
     let plan = Kup::new().with("c.toml", shape(0)).run(&format!("plan {job}")).exits(4);
-    let plan = plan.says(r#"{"maxUnavailable":1}"#).says("default/queue has 2 of 3 pods");
+    let plan = plan.says(r#"{"maxUnavailable":1}"#).says("default/queue runs 2 of 3 replicas");
     assert!(!plan.stdout.contains("drain_timeout"), "{}", plan.stdout);
     Kup::new().with("c.toml", shape(1)).run(&format!("run {job} --yes")).exits(0);
 }

@@ -80,5 +80,5 @@ fn the_release_that_resets_kubelets_is_refused() {
     Kup::new()
         .run("plan std/kubeadm-minor --set target=v1.30.0 --sim 1+2@v1.29.4")
         .exits(4)
-        .says("until v1.30.1");
+        .says("fixed in v1.30.1");
 }

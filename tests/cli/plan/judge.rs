@@ -102,7 +102,7 @@ fn commands_on_this_machine_are_judged_too() {
 #[test]
 fn a_kubelet_that_stays_stopped_is_a_warning() {
     let ran = is_accepted(&each("control_plane", "run command \"systemctl stop kubelet\""), "1+1@v1.33.4");
-    assert!(ran.stderr.contains("the kubelet of cp1 does not run"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("the kubelet on cp1 is not running"), "{}", ran.stderr);
 }
 
 #[test]

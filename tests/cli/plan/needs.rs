@@ -122,7 +122,7 @@ fn a_reboot_names_what_only_the_running_system_has() {
     ];
     let text = findings(REBOOT, &files, "systemctl stop firewalld");
     let expected = [
-        "blocked: w1: the disk `/dev/sdc1` of /etc/fstab does not exist",
+        "blocked: w1: device `/dev/sdc1` in /etc/fstab does not exist",
         "risk: w1: /var/lib/containerd is mounted, but is not in /etc/fstab",
         "risk: w1: the br_netfilter module is not loaded at boot",
         "risk: w1: net.ipv4.ip_forward is not set at boot",

@@ -59,7 +59,7 @@ fn an_offer_that_settles_a_warning_comes_below_the_plan() {
 
     terminal.types("y");
     let screen = terminal.shows(CONFIRM);
-    let (_, new_plan) = screen.split_once("Next time, `--set etcd_patch=3.6.11`").unwrap();
+    let (_, new_plan) = screen.split_once("Next time, pass `--set etcd_patch=3.6.11`").unwrap();
     assert!(new_plan.contains("Settings  etcd_patch=") && !new_plan.contains("! etcd"), "{screen}");
 }
 

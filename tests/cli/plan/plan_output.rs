@@ -33,7 +33,7 @@ fn a_plan_for_k3s_and_rke2_says_that_the_api_server_restarts() {
     for (name, vendor) in [("k3s", "+k3s1"), ("rke2", "+rke2r1")] {
         let plan = format!("plan std/{name} --set target=v1.34.2{vendor} --sim");
         let alone = Kup::new().run(&format!("{plan} 1+2@v1.33.13{vendor}")).exits(0);
-        alone.prints("the API server on cp1 may restart; a two-member etcd cluster loses quorum, so the API will be down");
+        alone.prints("the API server on cp1 may restart; it is the only one, so the API will be down");
         let three = Kup::new().run(&format!("{plan} 3+2@v1.33.13{vendor}")).exits(0);
         three.prints("the API server on 3 nodes may restart\n");
     }
@@ -136,7 +136,7 @@ fn a_plan_is_not_ready_if_a_check_fails_now_and_a_command_runs_before_it() {
     let later = kup.run(&format!("plan later.kup {fault} --steps")).exits(0);
     later
         .prints("? check disruption budgets  currently fails; checked again at this point\n")
-        .says("fails now: check disruption budgets: budget default/stubborn-w1 allows 0 pods")
+        .says("fails now: check disruption budgets: PDB default/stubborn-w1 allows 0 pods")
         .says("preflight: not ready yet; checked again during the run: check disruption budgets\n");
     let plan = kup.run(&format!("plan later.kup {fault} --json")).exits(0).json().remove(0);
     assert_eq!(plan["verdict"], "ready_with_warnings");

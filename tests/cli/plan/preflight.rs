@@ -119,8 +119,8 @@ fn an_address_must_answer_with_a_good_status() {
     assert_eq!(web.came(), [], "a plan sends nothing");
     kup.run(&format!("run {good} --yes"))
         .exits(0)
-        .prints("/large answers 200; ")
-        .prints("/moved answers 302");
+        .prints("/large returned HTTP 200; ")
+        .prints("/moved returned HTTP 302");
     let bad = format!("run {good},http://{host}/broken,http://127.0.0.1:{CLOSED_PORT}/ --yes");
     kup.run(&bad).exits(3).prints("/broken returned HTTP 503; http://127.0.0.1:1/ is unreachable: ");
 }

@@ -155,7 +155,7 @@ fn a_worker_outside_the_rehearsal_gets_the_commands_of_a_similar_one() {
     kup.run("plan book.kup --sim 1+12@v1.36.8 --steps")
         .exits(0)
         .prints("$ local: sh -c 'echo w1'")
-        .prints("$ sh -c 'touch /tmp/mark'\n  w2 .. w12 (11): as w1\n");
+        .prints("$ sh -c 'touch /tmp/mark'\n  w2 .. w12 (11): same as w1\n");
 }
 
 #[test]

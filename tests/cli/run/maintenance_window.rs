@@ -68,7 +68,8 @@ fn nodes_start_only_in_their_window_but_always_finish() {
     let of_next = |e: &&serde_json::Value| e["type"] == "window_awaited" && e["gate"] == next.as_str();
     assert_eq!(events.iter().filter(of_next).count(), 1, "it is reported once");
     let name = run_id(&kup);
-    let told = "for the window daily 02:00-02:01 Europe/Berlin, which opens Fri 2026-01-02 02:00 CET";
+    let told =
+        "for the maintenance window daily 02:00-02:01 Europe/Berlin, which opens Fri 2026-01-02 02:00 CET";
     kup.run(&format!("show {name} --plain")).exits(0).prints(&format!("waits {next}: {told}"));
 }
 
@@ -192,9 +193,8 @@ fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
     let kup = Kup::new();
     let line = format!("plan {UPGRADE} --sim 1+12@v1.33.4");
     let short = "Thu 22:00-22:06 UTC";
-    let plan = in_window(&kup, &line, short)
-        .exits(0)
-        .says("preflight: does not fit the window: window Thu 22:00-22:06 UTC\n");
+    let plan =
+        in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:06 UTC\n");
     let (_, option) = plan.stderr.split_once("the run fits with `").expect("a batch");
     let (option, _) = option.split_once('`').unwrap();
     let other = in_window(&kup, &format!("{line} {option}"), short).exits(0);

@@ -33,7 +33,7 @@ fn a_failed_step_can_be_skipped_with_a_reason() {
         .exits(2)
         .says("`--why` still contains the placeholder `...`");
     kup.run_args(&["skip", "chek-versions", "--why", "x"]).exits(2).says("has no step `chek-versions`");
-    kup.run_args(&["skip", "cordon", "--why", "x"]).exits(2).says("fits 2 steps");
+    kup.run_args(&["skip", "cordon", "--why", "x"]).exits(2).says("matches 2 steps");
     kup.run_args(&["skip", "one/w1/cordon", "--why", "x"])
         .exits(2)
         .says("it is too late for `one/w1/cordon`")
@@ -52,7 +52,7 @@ fn a_failed_step_can_be_skipped_with_a_reason() {
 #[test]
 fn a_failed_step_can_be_retried() {
     let kup = paused();
-    kup.run("retry uncordon").exits(2).says("fits 2 steps");
+    kup.run("retry uncordon").exits(2).says("matches 2 steps");
     kup.run("retry three/w1/uncordon").exits(2).says("has not run yet").says("kup resume");
     let ran = kup.run_args(&["retry", "check-versions", "--why", "mended"]).exits(3);
     ran.prints("retry check versions are=v1.99.0: requested by tester@").prints("mended").prints("attempt 2");

@@ -79,7 +79,7 @@ fn a_resumed_run_repeats_its_window_and_its_approval() {
         killed_at(&format!("{{\n window \"daily 02:00-03:00 UTC\"\n {TOUCH}\n }}"), "", "window_awaited");
     said_at_once(
         &kup.run("resume --yes").exits(0).stdout,
-        "waits work/w1: for the window daily 02:00-03:00 UTC",
+        "waits work/w1: for the maintenance window daily 02:00-03:00 UTC",
     );
 
     let kup = killed_at(&format!("{{\n {TOUCH} {{ approve \"ready?\" }}\n }}"), "", "approval_asked");

@@ -201,7 +201,7 @@ fn other_hosts_need_another_key() {
     kup.run(&run).exits(0);
     kup.run(&run).exits(0).says("has already finished: done");
     std::fs::write(kup.path("hosts.toml"), "[[host]]\nname = \"b\"\n").unwrap();
-    kup.run(&run).exits(2).says("but `--hosts` was `a file with the hash ");
+    kup.run(&run).exits(2).says("but `--hosts` has changed from `a file with the hash ");
 }
 
 #[test]
@@ -369,7 +369,7 @@ async fn a_run_in_secrets_continues_on_any_machine() {
     for command in ["status", "resume --yes", "rollback --yes"] {
         first.run(&format!("{command} --journal default")).exits(2).says("requires a run name");
     }
-    first.run(RUN).exits(2).says("`--journal` was `default`");
+    first.run(RUN).exits(2).says("`--journal` has changed from `default`");
     let blocked = "run std/kubeadm-minor --set target=v1.34.2 --sim 1+3@v1.33.4 --fault F14@w3 --yes";
     let ran = first.run(&format!("{blocked} --key dev-2 --journal default")).exits(4);
     ran.says(" --fault F14@w3 --key dev-2 --journal default --yes --accept disk-space@w3 --why");

@@ -114,7 +114,7 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
     let screen = terminal.shows("exit 3");
     for piece in [
         "restart kubelet failed",
-        "the same on app",
+        "also on app",
         "41 of 43 nodes are at v1.37.3.",
         "kup resume --without app",
     ] {
@@ -163,7 +163,7 @@ stage ask {
         "✓ w1         read command \"uname -r\": 6.1 ",
         "✓ w2         write file /etc/mark",
         "needs approval: Keep it?",
-        "approve and continue  kup approve\n",
+        "approve and continue     kup approve\n",
         "↩ w1         rolled back",
         "↩ w2         rolled back",
         "\nRolled back the run on 1+2@v1.36.8.\n",
@@ -205,7 +205,7 @@ fn a_log_has_a_wait_without_a_cause_only_after_a_while() {
     let kup = Kup::new();
     let ran = kup.run(&SMALL[4..]).exits(0).says("Upgraded 1+3@v1.36.8 to v1.37.3 in ");
     let ran = ran.prints(" cp1 waits kubeadm upgrade apply to=v1.37.3: ").prints(" <- PDB shop/db ");
-    let short = " w1 waits wait healthy: node w1 looks healthy; confirming that it is stable";
+    let short = " w1 waits wait healthy: node w1 looks healthy; checking that it is stable";
     assert!(!ran.stdout.contains(short), "{}", ran.stdout);
     assert!(ran.stdout.lines().map(|line| line.split(' ').next()).is_sorted(), "{}", ran.stdout);
 
