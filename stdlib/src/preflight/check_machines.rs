@@ -195,11 +195,11 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
     };
     let part = |(all, left): (f64, f64)| format!("{:.0}% free", 100.0 * left / all);
     if let Some(room) = of(SPACE, own).filter(|room| is_short("nodefs.available", *room)) {
-        let text = format!("the filesystem of {own} is nearly full ({})", part(room));
+        let text = format!("the disk holding {own} is nearly full ({})", part(room));
         findings.refuse(DISK_SPACE.on(node, text));
     }
     if let Some(room) = of(INODES, own).filter(|room| is_short("nodefs.inodesFree", *room)) {
-        let text = format!("the filesystem of {own} is low on inodes ({})", part(room));
+        let text = format!("the disk holding {own} is low on inodes ({})", part(room));
         findings.refuse(DISK_INODES.on(node, text));
     }
     if let Some(room) = folders.images.as_ref().and_then(|folder| of(SPACE, folder)) {
@@ -447,7 +447,7 @@ mod tests {
         let full = check(&Machine { left: 4_000_000_000, ..WELL }, "v1.34").await.unwrap_err();
         assert_eq!(
             full,
-            "n1: the filesystem of /var/lib/kubelet is nearly full (4% free); n1: the filesystem of /var/lib/kubelet is low on inodes (4% free); n1: the image filesystem is nearly full (4% free)"
+            "n1: the disk holding /var/lib/kubelet is nearly full (4% free); n1: the disk holding /var/lib/kubelet is low on inodes (4% free); n1: the image filesystem is nearly full (4% free)"
         );
         let etcd = check(&Machine { etcd: 79_000_000_000, ..WELL }, "v1.34").await.unwrap_err();
         assert_eq!(
@@ -569,7 +569,7 @@ mod tests {
             .says("du -sB1 /data/etcd/", "79000000000\t/data/etcd/\n");
         assert_eq!(
             on(fixture, &WELL, "v1.34").await.unwrap_err(),
-            "n1: the filesystem of /data/kubelet is nearly full (1% free); n1: the image filesystem is nearly full (1% free); \
+            "n1: the disk holding /data/kubelet is nearly full (1% free); n1: the image filesystem is nearly full (1% free); \
              n1: kubeadm will copy 73.6 GiB of etcd data to /etc/kubernetes/tmp, but only 74.5 GiB is free"
         );
     }
