@@ -10,7 +10,7 @@ fn doc_prints_a_page_by_each_of_its_names() {
     let markdown = fs::read_to_string(repository().join("docs/requirements.md")).unwrap();
     let title = markdown.lines().next().unwrap().trim_start_matches("# ");
     let shown = kup.run("doc requirements").exits(0).stdout;
-    assert!(shown.starts_with(&format!("{title}\n\n  ")), "{shown}");
+    assert!(shown.starts_with(&format!("{title}\n\nPrerequisites\n\n  ")), "{shown}");
     assert!(!shown.contains("```") && !shown.contains("| --- |"), "{shown}");
     for name in ["requirements.md", "docs/requirements.md"] {
         assert_eq!(kup.run(&format!("doc {name}")).exits(0).stdout, shown);
