@@ -406,7 +406,7 @@ mod tests {
         let wrong_type = "expected a record `{ host: string, port: number, pause: duration? }`, found `a.example`; \
                     try a value such as `{ host: \"text\", port: 3 }`";
         assert_eq!(error("a.example"), wrong_type);
-        assert_eq!(error("{ host: a }"), "the field `port` is missing, a number; for example `port: 3`");
+        assert_eq!(error("{ host: a }"), "missing field `port` (a number), for example `port: 3`");
         assert_eq!(error("{ hots: a }"), "unknown field `hots`; did you mean `host`?");
         assert_eq!(error("{ host: a, host: b }"), "duplicate field `host`");
         assert!(error("{ host: a, port: many }").starts_with("`port`: expected a number, found `many`"));

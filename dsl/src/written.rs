@@ -192,7 +192,7 @@ mod tests {
             ("1,500s", "comma"),
             ("1M", "minutes or months"),
             ("1 month", "unknown unit"),
-            ("0.5ms", "fraction"),
+            ("0.5ms", "more precise than a millisecond"),
             ("1.2.3s", "not a duration"),
             ("-1h", "not a duration"),
             ("", "not a duration"),

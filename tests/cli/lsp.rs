@@ -65,7 +65,7 @@ fn an_unsaved_change_in_a_module_updates_the_findings_of_its_playbooks() {
     assert_eq!(editor.found(&playbook), [] as [&str; 0]);
     editor.open(&module, "task greet (who: string) { run command \"echo ${who}\" on=local }\n");
     assert_eq!(editor.found(&module), [] as [&str; 0]);
-    assert_eq!(editor.found(&playbook), ["2:10-2:15 K0303 `greet` needs `who`, a string"]);
+    assert_eq!(editor.found(&playbook), ["2:10-2:15 K0303 `greet` requires `who` (a string)"]);
     // After closing without saving, the version on the disk is used again.
     editor.tell("textDocument/didClose", json!({"textDocument": {"uri": module}}));
     assert_eq!(editor.found(&playbook), [] as [&str; 0]);

@@ -20,7 +20,7 @@ fn a_new_playbook_can_be_checked_planned_and_run_without_changes() {
 #[test]
 fn an_existing_file_is_not_overwritten() {
     let kup = Kup::new().with("my.kup", "# mine\n");
-    kup.run("new my.kup").exits(2).says("there is a `my.kup` already").says("choose another name");
+    kup.run("new my.kup").exits(2).says("`my.kup` already exists").says("choose another name");
     assert_eq!(fs::read_to_string(kup.path("my.kup")).unwrap(), "# mine\n");
     kup.run("new nowhere/my.kup").exits(2).says("cannot write `nowhere/my.kup`");
     let ran = kup.run_args(&["new", "a b.kup"]).exits(0);

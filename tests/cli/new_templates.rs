@@ -66,7 +66,7 @@ fn own_hosts_get_a_hosts_file_that_is_never_overwritten() {
         text.ends_with("name = \"web1\"\n\n[[host]]\nname = \"10.0.0.7\"\nssh = \"ops@10.0.0.7\"\n"),
         "{text}"
     );
-    kup.run("new other.kup --host web2").exits(2).says("there is a `hosts.toml` already");
+    kup.run("new other.kup --host web2").exits(2).says("`hosts.toml` already exists");
     assert_eq!(fs::read_to_string(kup.path("hosts.toml")).unwrap(), text);
     kup.run("new other.kup --host -x").exits(2);
     assert!(!kup.path("other.kup").exists());

@@ -8,8 +8,8 @@ use crate::support::{Kup, Ran, repository};
 const NEEDS: [(&str, &str); 4] = [
     ("Upgrade a kubeadm cluster by one minor version", "set target=v1.34.2"),
     ("Results", "answer \"cat /etc/app/version\" with \"2.3.0\""),
-    ("Results of tasks", "answer \"cat /etc/app/version\" with \"2.3.0\""),
-    ("Approvals", "approve \"have the canaries been well?\"\n  approve \"tell everybody?\""),
+    ("Tasks", "answer \"cat /etc/app/version\" with \"2.3.0\""),
+    ("Approvals", "approve \"Are the canaries healthy?\""),
 ];
 
 #[test]

@@ -70,7 +70,7 @@ fn a_node_starts_only_after_its_hook_allows_it() {
     assert!(!ran.stdout.contains("w2 begins"), "{}", ran.stdout);
     assert!(ran.stdout.contains("w2 hook-waits on node started: a calm moment"), "{}", ran.stdout);
     assert!(ran.stdout.contains("00:01:0"), "{}", ran.stdout);
-    let story = "`on node started` says stop: timed out after 1m, waiting for a calm moment";
+    let story = "`on node started` stopped the run: timed out after 1m, waiting for a calm moment";
     assert!(ran.stdout.contains(&format!("paused {story}")), "{}", ran.stdout);
 }
 
@@ -80,7 +80,7 @@ fn resume_calls_the_hook_that_stopped_the_run_again() {
     let kup = Kup::new().with("p.kup", playbook(&format!("on stage b started {{ gate }}\n{gate}")));
     let ran = kup.run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(3);
     assert!(ran.stdout.contains("- hook-stops on stage b started: it is Friday"), "{}", ran.stdout);
-    kup.run("status").exits(0).prints("paused: `on stage b started` says stop: it is Friday");
+    kup.run("status").exits(0).prints("paused: `on stage b started` stopped the run: it is Friday");
     let ran = kup.run("resume --yes --plain").exits(3);
     assert!(ran.stdout.contains("- hook-stops on stage b started: it is Friday"), "{}", ran.stdout);
 }
@@ -129,7 +129,7 @@ fn a_hook_of_a_failure_can_prevent_the_rollback_but_not_that_of_the_failed_run()
         Kup::new().with("p.kup", text).run("run p.kup --sim 1+1@v1.34.2 --yes --plain")
     };
     for event in ["attempt", "step", "node", "stage"] {
-        run(event).exits(3).prints(&format!("paused `on {event} failed` says stop: look first"));
+        run(event).exits(3).prints(&format!("paused `on {event} failed` stopped the run: look first"));
     }
     // It comes after the rollback.
     run("run").exits(5);

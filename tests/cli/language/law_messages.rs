@@ -62,7 +62,7 @@ fn check_and_plan_refuse_an_undo_that_reboots_a_full_node_and_the_proposed_chang
 fn the_run_waits_before_it_drains_the_last_worker() {
     let leave = each("workers", &["drain", "delete node"]);
     let kup = playbook("std/replace", &leave);
-    let ran = kup.run("check my.kup").exits(2).says("deletes all 2 workers");
+    let ran = kup.run("check my.kup").exits(2).says("deletes all 2 schedulable workers");
     assert!(!ran.stderr.contains("K1022"), "{}", ran.stderr);
     let kup = playbook("std/replace", &format!("stage grow {{ run command \"true\" on=local }}\n{leave}"));
     kup.run(&format!("plan my.kup {CLUSTER}"))
@@ -92,7 +92,7 @@ fn the_hints_for_a_missing_snapshot_name_the_module_the_claim_and_the_condition(
         playbook(uses, &format!("stage backup {{ {backup} }}\n{upgrade}")).run("check my.kup").exits(2)
     };
     check("std/kubeadm", "run command \"backup\" on=local")
-        .says("of `std/etcd`")
+        .says("from `std/etcd`")
         .says("`ensures snapshot(cluster)`");
     check("std/kubeadm, std/etcd", "if count(workers) > 9 { etcd snapshot into=\"./s\" }")
         .says("a snapshot in an `if`");
@@ -129,7 +129,7 @@ fn steps_in_a_parallel_block_disturb_each_other() {
     let check = |steps: &[&str]| playbook("", &each("workers", steps)).run("check my.kup");
     let install = "run command \"apt-get install -y linux\"";
     let all = ["parallel {", "drain", install, "reboot", "}", "uncordon"];
-    check(&all).exits(2).says("so that `reboot` comes after `drain`");
+    check(&all).exits(2).says("so that `reboot` runs after `drain`");
     let two = ["drain", "parallel {", install, "reboot", "}", "uncordon"];
     check(&two).exits(2).says("`reboot` can run on w1 during `run command");
     check(&["drain", "parallel {", "read command \"date\"", install, "}", "reboot", "uncordon"]).exits(0);

@@ -49,10 +49,15 @@ fn a_plan_names_the_lines_that_kup_cannot_judge() {
     let text = "playbook \"p\"\n\nstage s {\n  each node in workers { run command \"date\" }\n}\n";
     let kup = Kup::new().with("my.kup", text);
     let ran = kup.run("plan my.kup --sim 1+2@v1.33.4").exits(0);
-    let lines: Vec<&str> = ran.stdout.lines().filter(|line| line.starts_with("  - unverified")).collect();
-    assert!(lines.len() == 1 && lines[0].contains(": my.kup:4; `kup rehearse`"), "{}", ran.stdout);
+    let lines: Vec<&str> =
+        ran.stdout.lines().filter(|line| line.starts_with("  - safety rules cannot verify")).collect();
+    assert!(
+        lines.len() == 1 && lines[0].contains(": my.kup:4; test them against faults with `kup rehearse`"),
+        "{}",
+        ran.stdout
+    );
     let ran = kup.run("plan std/node-reboot --sim 3+5@v1.33.4").exits(0);
-    assert!(!ran.stdout.contains("unverified") && !ran.stdout.contains("allowed: "), "{}", ran.stdout);
+    assert!(!ran.stdout.contains("cannot verify") && !ran.stdout.contains("allowed: "), "{}", ran.stdout);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn modules_are_found_in_the_folder_of_the_path_option() {
     kup.run("check my.kup --path shared").exits(0).prints("my.kup: ok");
     kup.run("check my.kup --path . --path shared --deny warnings").exits(0);
     kup.run("plan my.kup --path shared --sim").exits(0).prints("echo hello");
-    kup.run("check my.kup").exits(2).says("cannot use `ours/greet`").says("`--path`");
+    kup.run("check my.kup").exits(2).says("cannot import `ours/greet`").says("`--path`");
 }
 
 #[test]

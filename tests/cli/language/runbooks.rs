@@ -209,7 +209,7 @@ fn wrong_names_are_reported_by_the_plan() {
 fn a_step_that_needs_the_api_blocks_a_plan_without_a_cluster() {
     let start = r#"run command "systemctl start kubelet""#;
     let plan = |steps: String| with_lane(&steps).run("plan p.kup --sim hosts:a");
-    plan(format!("{start}\nuncordon")).exits(4).says("needs a cluster");
+    plan(format!("{start}\nuncordon")).exits(4).says("requires a cluster");
 
     let optional = "let role = read command \"echo db\"\nwhen role == \"node\" { uncordon }";
     plan(format!("{start}\n{optional}")).exits(0);
@@ -226,7 +226,7 @@ fn an_undo_that_uses_its_own_result_gets_a_hint() {
 fn a_huge_source_is_refused_without_being_read() {
     let kup = with_lane(r#"write file "/etc/a" from="./huge""#);
     std::fs::File::create(kup.path("huge")).unwrap().set_len(500 << 30).unwrap();
-    kup.run("plan p.kup --sim hosts:a").exits(4).says("larger than 64 MiB");
+    kup.run("plan p.kup --sim hosts:a").exits(4).says("exceeds the 64 MiB limit");
 }
 
 #[test]
