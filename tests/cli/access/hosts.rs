@@ -170,7 +170,7 @@ fn a_killed_run_can_be_resumed_and_rolled_back() {
     // A second run is refused. The message names the run that holds the lock.
     let ran = run(&kup, "slow.kup").exits(7);
     let ran = ran.says("the cluster has been locked by `").says("hint: check that run with `kup status`");
-    ran.says(&run_id(&kup)).says(&format!("process {}", child.id()));
+    ran.says("` since 20").says(&run_id(&kup)).says(&format!("process {}", child.id()));
     kup.run("status").exits(0).prints("state: running");
     kup.run("runs").exits(0).prints("running");
     kup.run("resume --yes").exits(7).says("is in use by another kup process");
