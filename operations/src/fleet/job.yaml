@@ -19,7 +19,7 @@ spec:
     spec:
       serviceAccountName: kup
       restartPolicy: Never
-      # If a pod's node fails, a new pod takes over after 30 seconds instead of five minutes.
+      # If the node of a pod is lost, another one continues after half a minute, and not after five.
       tolerations:
       - {{ key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }}
       - {{ key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }}
@@ -40,7 +40,7 @@ spec:
         - {{ name: clusters, mountPath: /cluster, subPathExpr: $(JOB_COMPLETION_INDEX), readOnly: true }}
 {snapshots_mount}      volumes:
       - {{ name: state, emptyDir: {{}} }}
-{snapshots_volume}      # Each pod sees only the directory for its own index.
+{snapshots_volume}      # Each pod sees only the folder with its number.
       - name: clusters
         projected:
           defaultMode: 0400

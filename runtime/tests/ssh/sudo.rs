@@ -125,7 +125,7 @@ async fn a_wrong_password_is_tried_once_and_on_one_node() {
     let w2 = shells.on("w2");
     let run = async |shell: &Arc<dyn Shell>| shell.run(&root("true")).await.unwrap();
     let said = run(&w1).await;
-    assert_eq!((said.code, &*said.stderr), (1, "sudo: the password was rejected on w1"));
+    assert_eq!((said.code, &*said.stderr), (1, "sudo: the password was refused on w1"));
     let all = join_all((0..8).map(|n| run(if n % 2 == 0 { &w1 } else { &w2 }))).await;
     assert!(all.iter().all(|output| output.code == 1), "{all:?}");
     assert_eq!(all[1].stderr, "sudo: the password was not tried on w2, because w1 rejected it");
@@ -153,7 +153,7 @@ async fn nodes_may_have_passwords_of_their_own() {
     assert!(shells.on("w1").run(&root("true")).await.unwrap().ok());
     assert_eq!(
         shells.on("w2").run(&root("true")).await.unwrap().stderr,
-        "sudo: the password was rejected on w2"
+        "sudo: the password was refused on w2"
     );
     assert!(shells.on("w1").run(&root("true")).await.unwrap().ok());
     assert_eq!((refused(&first), refused(&second)), (0, 1));

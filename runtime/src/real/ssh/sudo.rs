@@ -218,7 +218,7 @@ impl Sudo {
                 Ok(SudoStart::Refused(said))
             }
             Message::Prompt(_) | Message::Ended => {
-                let why = format!("sudo: the password was rejected on {}", self.node);
+                let why = format!("sudo: the password was refused on {}", self.node);
                 here.refused(why.clone()).await;
                 // If other nodes have accepted the password, only this node has a different one.
                 if anywhere.is_first() {
