@@ -323,7 +323,10 @@ async fn the_eks_verbs_work_with_the_real_aws_command() {
     let early = perform(world, &cx(&[("group", "w")]), "eks upgrade node group", false).await.unwrap_err();
     assert!(early.output.contains("InvalidParameterException"), "{early:?}");
     assert_eq!(perform(world, &cx(&[]), "eks upgrade control plane", true).await.unwrap(), "upgraded");
-    assert_eq!(perform(world, &cx(&[]), "eks upgrade control plane", false).await.unwrap(), "it is 1.34");
+    assert_eq!(
+        perform(world, &cx(&[]), "eks upgrade control plane", false).await.unwrap(),
+        "already at 1.34"
+    );
     assert_eq!(
         perform(world, &cx(&[("addon", "coredns")]), "eks upgrade addon", false).await.unwrap(),
         "upgraded"

@@ -229,7 +229,7 @@ fn a_registry_needs_exactly_the_listed_images() {
             fs::rename(registry.tag_folder(image), &aside).unwrap();
             let plan = planned(&cluster, &ports, &program, JOB.given, &[], Path::new("/job")).await;
             let blockers: Vec<&str> = plan.blockers.iter().map(|(_, why)| why.message.as_str()).collect();
-            assert_eq!(blockers, [format!("there is no {}/k8s/{}", registry.host, short(image))]);
+            assert_eq!(blockers, [format!("image {}/k8s/{} not found", registry.host, short(image))]);
             fs::rename(&aside, registry.tag_folder(image)).unwrap();
         }
 

@@ -199,7 +199,7 @@ fn a_worker_whose_runtime_does_not_come_back_has_its_error_and_goes_back() {
 
             let failures = failures(&run, &store);
             assert!(
-                failures.contains("containerd says") && failures.contains("`io_type` can only be"),
+                failures.contains("containerd logged") && failures.contains("`io_type` can only be"),
                 "{failures}"
             );
 
@@ -274,7 +274,7 @@ fn one_decision_takes_an_unsupported_step_and_nothing_else() {
     const PLAN: &str =
         "plan std/kubeadm-minor --set target=v1.36.8 --set container_runtime=2.2 --sim shape.toml";
     let kup = Kup::new().with("shape.toml", APT);
-    kup.run(PLAN).exits(4).says("runtime@1.7-to-2.2").says("name 2.3.9 instead");
+    kup.run(PLAN).exits(4).says("runtime@1.7-to-2.2").says("use 2.3.9 instead");
     for name in ["runtime@1.7-to-2.2", "runtime@cp1,w1,w2"] {
         kup.run(&format!("{PLAN} --accept {name} --why tested")).exits(0);
     }

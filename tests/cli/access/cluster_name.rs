@@ -61,7 +61,7 @@ async fn questions_name_the_cluster() {
     terminal.shows("Run this plan on prod-eu1? [d]etails or [y/N]");
     terminal.types("y");
     terminal.shows("Continue run");
-    for verb in ["Continue", "Roll back", "End"] {
+    for verb in ["Continue", "Roll back", "Abort"] {
         terminal.shows(&format!("{verb} run {} (Wait) on prod-eu1 ({url})", run_id(&kup)));
         terminal.types("n");
     }

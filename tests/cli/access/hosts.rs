@@ -294,7 +294,7 @@ on failure { rollback }
 "#;
     let kup = with_playbook(Kup::new(), "fails.kup", text);
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
-    run(&kup, "fails.kup").exits(5).prints("b failed").says("failed and rolled back");
+    run(&kup, "fails.kup").exits(5).prints("b failed").says("failed, and rolled back");
     assert_eq!(fs::read_to_string(kup.path("tries")).unwrap(), "x\nx\nundone\n");
     assert!(!kup.path("mark").exists());
     kup.run("status").exits(0).prints("undone");

@@ -245,7 +245,7 @@ fn a_file_that_cannot_be_restored_blocks_the_run() {
         .with("restore.kup", include_str!("../../samples/restore.kup"));
     for (file, cause) in [
         ("changed.db", "changed.db on this machine has changed since it was saved"),
-        ("missing.db", "missing.db on this machine"),
+        ("missing.db", "missing.db does not exist on this machine"),
         ("empty.db", "it is empty"),
         ("truncated.db", "it is truncated, corrupt or not a snapshot"),
     ] {

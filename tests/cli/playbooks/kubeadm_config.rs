@@ -79,7 +79,7 @@ fn a_list_that_leaves_out_entries_needs_a_decision() {
 
     // The cluster now has both flags.
     let third = format!("plan std/kubeadm-config --set from=c.yaml --sim run:{}", last_run(&kup));
-    kup.run(&third).exits(4).says("has: apiServer.extraArgs[profiling]");
+    kup.run(&third).exits(4).says("ClusterConfiguration: apiServer.extraArgs[profiling]");
     kup.run(&format!("{third} --set omitted=keep")).exits(0).prints("\n0 changes, ");
 }
 

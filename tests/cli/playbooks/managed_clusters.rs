@@ -182,7 +182,7 @@ fn the_plan_names_what_a_provider_stops_and_the_run_measures_it() {
             .exits(0)
             .says("Upgraded")
             .says("default/front")
-            .says("lowest 0 of 2 ready");
+            .says("dropped to 0 of 2 ready");
     }
 }
 

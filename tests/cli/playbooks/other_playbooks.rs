@@ -178,7 +178,7 @@ fn validate_checks_that_the_cluster_is_healthy_and_has_one_version() {
         let ran = kup.run(&format!("run std/validate --sim {shape} --yes --json")).exits(0);
         assert_eq!(changes(&ran), ["try writes"]);
         let other = format!("run std/validate --sim {shape} --yes --set target=v1.34.2");
-        kup.run(&other).exits(3).prints("not v1.34.2");
+        kup.run(&other).exits(3).prints("not at v1.34.2");
     }
 }
 
@@ -284,7 +284,7 @@ fn certs_renew_renews_only_certificates_that_expire_soon() {
         renewed.retain(|change| change.starts_with("certs renew"));
         assert_eq!(renewed.len(), planes, "{shape}: {renewed:?}");
         assert!(
-            ran.stdout.contains("apiserver restarts")
+            ran.stdout.contains("apiserver is restarting")
                 && ran.stdout.contains("next expiry: admin.conf expires in 364 days")
         );
         // The initial certificates of the cluster are valid for 300 days.

@@ -134,7 +134,7 @@ fn the_laws_and_the_judge_know_control_plane_hosts_that_are_not_nodes() {
             "stop.kup",
             book("each node in control_plane { run command \"systemctl stop kube-apiserver\" }"),
         );
-    kup.run("plan kubelets.kup --sim s.toml").exits(4).says("but the API server on cp1 runs v1.33");
+    kup.run("plan kubelets.kup --sim s.toml").exits(4).says("while the API server on cp1 is on v1.33");
     kup.run("plan stop.kup --sim s.toml").says("`s/cp2/run-command` cannot start: kube-apiserver on cp1");
     kup.run("plan std/kubeadm-minor --sim s.toml --set target=v1.34.2")
         .exits(4)
