@@ -500,7 +500,7 @@ clusters = ["stage-2"]
             spec:
               serviceAccountName: kup
               restartPolicy: Never
-              # If a pod's node fails, a new pod takes over after 30 seconds instead of five minutes.
+              # If the node of a pod is lost, another one continues after half a minute, and not after five.
               tolerations:
               - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
               - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
@@ -524,7 +524,7 @@ clusters = ["stage-2"]
               - { name: state, emptyDir: {} }
               - name: snapshots
                 persistentVolumeClaim: {"claimName":"kup"}
-              # Each pod sees only the directory for its own index.
+              # Each pod sees only the folder with its number.
               - name: clusters
                 projected:
                   defaultMode: 0400
@@ -555,7 +555,7 @@ clusters = ["stage-2"]
             spec:
               serviceAccountName: kup
               restartPolicy: Never
-              # If a pod's node fails, a new pod takes over after 30 seconds instead of five minutes.
+              # If the node of a pod is lost, another one continues after half a minute, and not after five.
               tolerations:
               - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
               - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 30 }
@@ -579,7 +579,7 @@ clusters = ["stage-2"]
               - { name: state, emptyDir: {} }
               - name: snapshots
                 persistentVolumeClaim: {"claimName":"kup"}
-              # Each pod sees only the directory for its own index.
+              # Each pod sees only the folder with its number.
               - name: clusters
                 projected:
                   defaultMode: 0400
