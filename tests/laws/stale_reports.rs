@@ -180,7 +180,7 @@ fn the_plan_says_that_kup_knows_no_host_of_etcd() {
             stdlib::unasked_servers(&planned.plan, &planned.session.inventory)
         })
     };
-    assert!(warnings("control_plane", false)[0].starts_with("kup knows no host of etcd"));
+    assert!(warnings("control_plane", false)[0].starts_with("no etcd hosts are known"));
     assert_eq!(warnings("control_plane", true), [""; 0]);
     assert_eq!(warnings("workers", false), [""; 0]);
 }

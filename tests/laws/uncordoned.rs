@@ -123,7 +123,7 @@ fn a_pod_that_cannot_be_evicted_keeps_the_kubelet_old() {
             Event::RunPaused { reason } => Some(reason),
             _ => None,
         });
-        let reason = "`workers/w1/install` failed: w1 must be drained first: a drain would delete pods that have no \
+        let reason = "`workers/w1/install` failed: w1 must be drained first: a drain would delete pods without a \
             controller: default/debug";
         assert_eq!(paused.as_deref(), Some(reason));
         assert!(!world.changed(&store).contains(&"workers/w1/install".to_string()));

@@ -164,5 +164,5 @@ fn a_run_without_a_worker_suggests_commands_that_finish_it() {
     // An autoscaler has deleted w2, so the run has nothing left to do there.
     let kup = Kup::new();
     kup.run(&format!("{begin} F57@w2")).exits(3);
-    kup.run("resume --without w1 --yes").exits(0).prints("w2 is gone from the cluster");
+    kup.run("resume --without w1 --yes").exits(0).prints("w2 is no longer in the cluster");
 }

@@ -23,7 +23,7 @@ fn a_rollback_of_a_node_leads_to_the_option() {
 
     let unchanged = refused(&kup, "rollback w2").says("w2 cannot be rolled back");
     assert!(!unchanged.stderr.contains("--node w2"), "{}", unchanged.stderr);
-    kup.run("rollback w9").exits(2).says("no run `w9`");
+    kup.run("rollback w9").exits(2).says("run `w9` not found");
 
     kup.enter(corrected).exits(0).says("rolled back, will be redone: w1");
 }

@@ -91,7 +91,7 @@ fn wrong_types_and_unknown_names_in_a_values_file_are_refused() {
     let kup = Kup::new().with("book.kup", BOOK).env("KUP_PARAM_times", "many");
     kup.run("plan book.kup --sim").exits(2).says("`times` ($KUP_PARAM_times): expected a number");
     kup.run("plan book.kup --sim --set-file who=none.txt").exits(2).says("file not found: `none.txt`");
-    kup.run("plan book.kup --sim --set-file who").exits(2).says("write `--set-file who=FILE`");
+    kup.run("plan book.kup --sim --set-file who").exits(2).says("use `--set-file who=FILE`");
 }
 
 const ASKS: &str = "playbook \"Asks\"\n\

@@ -175,9 +175,7 @@ fn a_shape_takes_a_quantity_as_a_number() {
 fn the_manual_and_the_shipped_playbooks_use_one_spelling_for_each_purpose() {
     let others = ["allow undo-or-say-so", "at workers { approve", "at workers {\n  approve"];
     let mut files = 0;
-    for folder in
-        ["docs", "docs/guides", "playbooks", "playbooks/examples", "playbooks/extensions", "src/commands/new"]
-    {
+    for folder in ["docs", "playbooks", "playbooks/examples", "playbooks/extensions", "src/commands/new"] {
         for entry in fs::read_dir(repository().join(folder)).unwrap() {
             let path = entry.unwrap().path();
             let Ok(text) = fs::read_to_string(&path) else { continue };

@@ -296,7 +296,7 @@ fn f44_a_node_must_offer_its_gpus_again_before_the_next_one_is_drained() {
     // F44: without a driver there is no GPU. The run pauses, and does not start with the other GPU node.
     let ran = kup.run("run std/node-reboot --set always=true --sim gpu.toml --fault F44@gpu1 --yes --json");
     assert!(!ran.json().iter().any(|e| e["node"] == "gpu2" && e["type"] == "attempt_started"));
-    pauses(ran, "wait gpus", "gpu1 offers 0 of 4 GPUs");
+    pauses(ran, "wait gpus", "gpu1 advertises 0 of 4 GPUs");
 }
 
 #[test]

@@ -69,5 +69,5 @@ fn a_run_with_a_key_keeps_the_default_cluster_of_its_start() {
     kup.run("run a.kup --yes --key old --sim 3+5@v1.33.4").exits(0);
     kup.run("run a.kup --yes --key old --sim").exits(0).says("has already finished");
     kup.run("run a.kup --yes --key small --sim 1+1@v1.33.4").exits(0);
-    kup.run("run a.kup --yes --key small --sim").exits(2).says("`--sim` was `1+1@v1.33.4`");
+    kup.run("run a.kup --yes --key small --sim").exits(2).says("`--sim` has changed from `1+1@v1.33.4`");
 }

@@ -53,7 +53,7 @@ fn an_incomplete_last_record_is_ignored_and_reported() {
 fn an_unknown_run_is_reported() {
     let kup = Kup::new();
     kup.run("status").exits(2).says("no runs yet; start one with `kup upgrade`");
-    kup.run("show nope").exits(2).says("no run `nope`");
+    kup.run("show nope").exits(2).says("run `nope` not found");
     kup.run("resume").exits(2);
 }
 
