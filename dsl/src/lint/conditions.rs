@@ -108,9 +108,9 @@ mod tests {
             "if 1 == 2 { run command \"a\" on=local }\nif count(workers) > 3 { run command \"b\" on=local }\n\
              each node in workers where not true { drain }\neach node in workers where label(\"a\") == \"b\" { drain }",
             expect![[r#"
-                3:4 `1 == 2` warning K1006 this condition is always the same
+                3:4 `1 == 2` warning K1006 this condition is always true or always false
                     compare a parameter, a fact or the loop variable, or remove the condition
-                5:28 `not true` warning K1006 this condition is always the same
+                5:28 `not true` warning K1006 this condition is always true or always false
                     compare a parameter, a fact or the loop variable, or remove the condition
                 ok
             "#]],
@@ -126,10 +126,10 @@ mod tests {
              each node in workers {\n \
              if node.runtime == \"containerd://1.7.27\" or node.runtime == \"\" { drain }\n}",
             expect![[r#"
-                3:28 `runtime != "containerd"` warning K1006 `runtime` contains the version, so it is never `containerd`
-                    compare with the whole value, such as `containerd://1.7.27`, or compare `runtime_version`
-                4:28 `runtime in ["containerd", "cri-o"]` warning K1006 `runtime` contains the version, so it is never `containerd`
-                    compare with the whole value, such as `containerd://1.7.27`, or compare `runtime_version`
+                3:28 `runtime != "containerd"` warning K1006 `runtime` includes the version, so it never equals `containerd`
+                    compare with the full value, such as `containerd://1.7.27`, or use `runtime_version`
+                4:28 `runtime in ["containerd", "cri-o"]` warning K1006 `runtime` includes the version, so it never equals `containerd`
+                    compare with the full value, such as `containerd://1.7.27`, or use `runtime_version`
                 ok
             "#]],
         );
@@ -141,7 +141,7 @@ mod tests {
             "each node in workers {\nlet a = read command \"a\"\nwhen node.gpu > 0 { drain }\n\
              when node.gpu > 0 and a == \"x\" { uncordon }\n}",
             expect![[r#"
-                5:6 `node.gpu > 0` warning K1020 this is known when the plan is made
+                5:6 `node.gpu > 0` warning K1020 this condition is known at plan time
                     use `if`, so that the plan contains only the steps that run
                 ok
             "#]],

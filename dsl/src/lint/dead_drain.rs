@@ -85,10 +85,10 @@ mod tests {
             "each node in workers {\n drain grace=5m\n uncordon\n}\n\
              each node in workers {\n drain\n uncordon node\n}",
             expect![[r#"
-                4:2 `drain grace=5m` warning K1022 `drain` only moves the pods, because no step runs before `uncordon`
-                    write the steps that need it between them; to only move the pods, write a check there, such as `check nodes ready`
-                8:2 `drain` warning K1022 `drain` only moves the pods, because no step runs before `uncordon`
-                    write the steps that need it between them; to only move the pods, write a check there, such as `check nodes ready`
+                4:2 `drain grace=5m` warning K1022 `drain` only evicts the pods, because no step runs before `uncordon`
+                    move the steps that need it in between; to only evict pods, add a check such as `check nodes ready`
+                8:2 `drain` warning K1022 `drain` only evicts the pods, because no step runs before `uncordon`
+                    move the steps that need it in between; to only evict pods, add a check such as `check nodes ready`
                 ok
             "#]],
         );

@@ -91,10 +91,10 @@ mod tests {
         steps(
             "run command \"\" on=local\nread command \"  \" on=local",
             expect![[r#"
-                3:13 `""` warning K1005 this command line is empty, so the step does nothing
-                    write the command, or remove the step
-                4:14 `"  "` warning K1005 this command line is empty, so the step does nothing
-                    write the command, or remove the step
+                3:13 `""` warning K1005 the command is empty, so the step does nothing
+                    add a command, or remove the step
+                4:14 `"  "` warning K1005 the command is empty, so the step does nothing
+                    add a command, or remove the step
                 ok
             "#]],
         );
@@ -108,19 +108,19 @@ mod tests {
             expect![[r#"
                 1:14 `{ }` warning K1005 this block is empty
                     remove it, or add a policy
-                2:7 `a` warning K1005 the stage `a` has no step, so it does nothing
+                2:7 `a` warning K1005 the stage `a` has no steps
                     remove it, or add a step
                 4:31 `{ }` warning K1005 this block is empty
                     remove it, or add a policy
-                6:1 `each node in workers` warning K1005 this `each` has no step, so it does nothing
+                6:1 `each node in workers` warning K1005 this `each` has no steps
                     remove it, or add a step
-                7:5 `count(workers) > 3` warning K1005 this `if` has no step, so it does nothing
+                7:5 `count(workers) > 3` warning K1005 this `if` has no steps
                     remove it, or add a step
-                7:33 `{ }` warning K1005 this `else` has no step, so it does nothing
+                7:33 `{ }` warning K1005 this `else` has no steps
                     remove it, or add a step
-                8:11 `{ }` warning K1005 this `parallel` has no step, so it does nothing
+                8:11 `{ }` warning K1005 this `parallel` has no steps
                     remove it, or add a step
-                11:6 `rest` warning K1005 the task `rest` has no step, so it does nothing
+                11:6 `rest` warning K1005 the task `rest` has no steps
                     remove it, or add a step
                 ok
             "#]],
@@ -145,11 +145,11 @@ mod tests {
             "playbook \" \"\nstage s {\n approve \"  \"\n each node in workers {\n allow no-skew \"\"\n drain { allow budget \"it is empty\" }\n}\n}",
             expect![[r#"
                 1:10 `" "` warning K1015 the title is empty
-                    write what the playbook does
+                    describe what the playbook does
                 3:10 `"  "` warning K1015 this question is empty
-                    write what the person should check
+                    say what the approver should check
                 5:16 `""` warning K1015 `no-skew` is disabled without a reason
-                    write the reason for the readers of the report
+                    add a reason; it appears in the plan and the report
                 ok
             "#]],
         );

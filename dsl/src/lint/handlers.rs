@@ -96,9 +96,9 @@ mod tests {
                 "{one}on node done {{ tell text=\"x\" }}\non run done {{ }}\non step done {{ tell text=\"x\" }}\n{tell}"
             ),
             expect![[r#"
-                3:4 `node done` warning K1018 `on node done` never happens, because there is no `each` over nodes
-                    write `on step`, or put the steps into `each node in ... { }`
-                4:4 `run done` warning K1018 `on run done` has no step, so it does nothing
+                3:4 `node done` warning K1018 `on node done` never fires, because there is no `each` over nodes
+                    write `on step`, or move the steps into `each node in ... { }`
+                4:4 `run done` warning K1018 `on run done` has no steps
                     add a step, or remove the hook
                 ok
             "#]],

@@ -148,9 +148,9 @@ mod tests {
             "each node in workers soak=5m { drain }\neach node in workers canary=0 soak=5m { drain }\n\
              each node in workers canary=1 soak=5m { drain }",
             expect![[r#"
-                3:27 `5m` warning K1007 `soak` waits after the canaries, but there are none
+                3:27 `5m` warning K1007 `soak` has no effect without a canary
                     add `canary=1`, or end the block with the step `soak TIME` to wait after each lane
-                4:29 `0` warning K1007 `canary=0` has no effect, because no lane runs first
+                4:29 `0` warning K1007 `canary=0` has no effect
                     write `canary=1`, or remove it
                 ok
             "#]],

@@ -123,9 +123,9 @@ mod tests {
             "each node in workers {\n drain grace=5m { timeout 2m }\n drain grace=20m\n drain grace=2m { timeout 5m }\n}",
             expect![[r#"
                 4:14 `5m` warning K1004 the step times out after 2m, but pods may take 5m to terminate
-                    give the step a longer `timeout`, or the pods a shorter `grace`
+                    increase `timeout`, or reduce `grace`
                 5:14 `20m` warning K1004 the step times out after 15m, but pods may take 20m to terminate
-                    give the step a longer `timeout`, or the pods a shorter `grace`
+                    increase `timeout`, or reduce `grace`
                 ok
             "#]],
         );
@@ -138,7 +138,7 @@ mod tests {
              task out (node: node = here) { drain node grace=20m }",
             expect![[r#"
                 3:14 `2m` warning K1004 the step times out after 1m, but pods may take 2m to terminate
-                    give the step a longer `timeout`, or the pods a shorter `grace`
+                    increase `timeout`, or reduce `grace`
                 ok
             "#]],
         );
@@ -152,7 +152,7 @@ mod tests {
              native task power cycle (node: node = here)\n  disrupts node\n",
             expect![[r#"
                 2:34 `power cycle` warning K1008 `power cycle` has no timeout
-                    add `{ timeout 10m }`, or a `timeout` to the header of the verb
+                    add `{ timeout 10m }`, or a `timeout` clause to the verb's header
                 ok
             "#]],
         );
@@ -167,9 +167,9 @@ mod tests {
              native task flash firmware (node: node = here)\n  disrupts node\n  undo none \"there is no old firmware\"\n  long\n  \
              timeout 1h\n",
             expect![[r#"
-                3:34 `flash firmware` warning K1009 `flash firmware` cannot be undone, and its header allows no retries
+                3:34 `flash firmware` warning K1009 `flash firmware` cannot be undone and is not safe to retry
                     remove `retry`, so that a failure pauses the run
-                4:1 `flash firmware` warning K1010 this step has no retries anyway
+                4:1 `flash firmware` warning K1010 `retry 0` is already the default for this step
                     remove `retry 0`, or increase the number of retries
                 ok
             "#]],
@@ -182,7 +182,7 @@ mod tests {
             "each node in workers {\n run command \"a\" { retry 0 }\n drain { retry 0 }\n drain { retry 0 backoff 1s..5s }\n\
              each x in [\"a\"] {\n  retry 3\n  run command \"${x}\" { retry 0 }\n }\n}",
             expect![[r#"
-                4:2 `run command "a"` warning K1010 this step has no retries anyway
+                4:2 `run command "a"` warning K1010 `retry 0` is already the default for this step
                     remove `retry 0`, or increase the number of retries
                 6:26 `1s..5s` warning K1010 `backoff` has no effect with `retry 0`
                     remove `backoff`, or increase the number of retries
@@ -210,9 +210,9 @@ mod tests {
              run command \"a\" { undo { run command \"b\" } }\n}\n}\ntask out (node: node = here) { drain node }",
             expect![[r#"
                 3:2 `wait healthy` warning K1012 `wait healthy` changes nothing, so there is nothing to undo
-                    put the `undo` block after the step that it undoes
-                4:2 `out` warning K1012 `out` consists of steps that have their own undo, so this one never runs
-                    put the `undo` block after the step that it undoes
+                    move the `undo` block to the step that it reverts
+                4:2 `out` warning K1012 `out` is undone step by step, so this `undo` never runs
+                    move the `undo` block to the step that it reverts
                 ok
             "#]],
         );

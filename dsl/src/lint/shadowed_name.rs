@@ -87,12 +87,12 @@ mod tests {
              each node in workers { each node in control_plane { drain node }\n}\n}\n\
              task show it () { run command \"${image}\" on=local }\nstage t { show it }",
             expect![[r#"
-                4:6 `etcd` warning K1001 `etcd` hides the set `etcd`
-                    rename one of the two
-                5:6 `image` warning K1001 `image` hides the parameter `image`
-                    rename one of the two
-                6:29 `node` warning K1001 `node` hides the loop variable `node`
-                    rename one of the two
+                4:6 `etcd` warning K1001 `etcd` shadows the set `etcd`
+                    rename one of them
+                5:6 `image` warning K1001 `image` shadows the parameter `image`
+                    rename one of them
+                6:29 `node` warning K1001 `node` shadows the loop variable `node`
+                    rename one of them
                 ok
             "#]],
         );
@@ -115,8 +115,8 @@ mod tests {
              task say (; line: string, workers: number, node: node? = here) {\n\
              run command \"${line} ${workers} ${node}\" on=local\n}",
             expect![[r#"
-                4:27 `workers` warning K1001 `workers` hides the set `workers`
-                    rename one of the two
+                4:27 `workers` warning K1001 `workers` shadows the set `workers`
+                    rename one of them
                 ok
             "#]],
         );

@@ -91,9 +91,9 @@ mod tests {
         check(
             "use std/node, std/etcd\nuse std/etcd\nplaybook \"p\"\nstage s { drain node=local\n etcd snapshot into=\"./s\" }",
             expect![[r#"
-                1:5 `std/node` warning K1014 the verbs of `std/node` are always in scope
+                1:5 `std/node` warning K1014 `std/node` is imported automatically
                     remove it
-                2:5 `std/etcd` warning K1014 `std/etcd` is already in use
+                2:5 `std/etcd` warning K1014 `std/etcd` is already imported
                     remove it
                 ok
             "#]],
@@ -108,7 +108,7 @@ mod tests {
              each x in [\"a\", \"b\"] { each node in workers where zone == x { drain } }\n\
              each node in workers { run command \"date\" on=local }",
             expect![[r#"
-                3:1 `each x in ["a", "b"]` warning K1016 no step uses `x`, so all lanes do the same
+                3:1 `each x in ["a", "b"]` warning K1016 unused loop variable `x`
                     use the loop variable, or remove the loop
                 ok
             "#]],
@@ -123,7 +123,7 @@ mod tests {
              if loud { run command \"echo ${name}\" on=local }\n}",
             expect![[r#"
                 3:58 `often` warning K1017 `greet` never uses its parameter `often`
-                    remove it, or use it
+                    use it, or remove it
                 ok
             "#]],
         );
@@ -153,8 +153,8 @@ mod tests {
              run command \"x\" on=local { undo { run command \"back to ${c}\" on=local } } }\n\
              let d = read command \"d\" on=local\nrun command \"y\" on=local { name \"y for ${d}\" }",
             expect![[r#"
-                3:5 `a` warning K1019 the result `a` is never used
-                    use it, or write the step without `let`
+                3:5 `a` warning K1019 unused result `a`
+                    use it, or remove the `let`
                 ok
             "#]],
         );

@@ -21,11 +21,11 @@ fn loops_of_other_languages_suggest_each() {
     steps(
         "for node in workers { drain }\nforeach n in nodes {\n drain n\n uncordon n\n}\nwith_items workers",
         expect![[r#"
-            3:1 `for` K0112 a loop over nodes is an `each`
+            3:1 `for` K0112 loops are written with `each`
                 write `each node in workers { ... }`
-            4:1 `foreach` K0112 a loop over nodes is an `each`
+            4:1 `foreach` K0112 loops are written with `each`
                 write `each node in workers { ... }`
-            8:1 `with_items` K0112 a loop over nodes is an `each`
+            8:1 `with_items` K0112 loops are written with `each`
                 write `each node in workers { ... }`
         "#]],
     );
@@ -36,11 +36,11 @@ fn flags_suggest_named_arguments() {
     steps(
         "each node in workers {\n drain --grace-period=30\n drain -f\n}",
         expect![[r#"
-        4:8 `--grace-period=30` K0112 a step has no flags
-            write `name=value`; `kup doc VERB` shows the names
-        5:8 `-f` K0112 a step has no flags
-            write `name=value`; `kup doc VERB` shows the names
-    "#]],
+            4:8 `--grace-period=30` K0112 steps do not take flags
+                write `name=value`; `kup doc VERB` lists the arguments
+            5:8 `-f` K0112 steps do not take flags
+                write `name=value`; `kup doc VERB` lists the arguments
+        "#]],
     );
 }
 
@@ -50,18 +50,18 @@ fn a_program_suggests_the_verb_that_runs_it() {
         "kubectl get nodes\nlet up = kubectl get pods -A\neach node in workers {\n systemctl restart containerd\n \
          kubectl drain node\n ctr images ls\n}\nkubect get nodes",
         expect![[r#"
-            3:1 `kubectl` K0112 a program needs a verb to run it
-                write `run command "kubectl ..." on=local`, or `read command` if it changes nothing
-            4:10 `kubectl` K0112 a program needs a verb to run it
-                write `run command "kubectl ..." on=local`, or `read command` if it changes nothing
-            6:2 `systemctl` K0112 a program needs a verb to run it
-                write `run command "systemctl ..."`, or `read command` if it changes nothing
+            3:1 `kubectl` K0112 a shell command is not a step
+                write `run command "kubectl ..." on=local`, or `read command` if it is read-only
+            4:10 `kubectl` K0112 a shell command is not a step
+                write `run command "kubectl ..." on=local`, or `read command` if it is read-only
+            6:2 `systemctl` K0112 a shell command is not a step
+                write `run command "systemctl ..."`, or `read command` if it is read-only
             7:2 `kubectl` K0112 kup has a verb for this command
                 write `drain`
-            8:2 `ctr` K0112 a program needs a verb to run it
-                write `run command "ctr ..."`, or `read command` if it changes nothing
+            8:2 `ctr` K0112 a shell command is not a step
+                write `run command "ctr ..."`, or `read command` if it is read-only
             10:1 `kubect` K0201 unknown verb `kubect`
-                `kup doc verbs` lists the verbs; `use` imports the verbs of a module
+                `kup doc verbs` lists all verbs; `use` imports a module's verbs
         "#]],
     );
 }
@@ -71,11 +71,11 @@ fn a_colon_after_a_verb_or_a_name() {
     steps(
         "each node in workers {\n uncordon: node\n run command: \"ls\"\n drain grace: 2m\n}",
         expect![[r#"
-            4:10 `:` K0112 arguments are not given with `:`
+            4:10 `:` K0112 arguments use `=`, not `:`
                 write `uncordon node`
-            5:13 `:` K0112 arguments are not given with `:`
+            5:13 `:` K0112 arguments use `=`, not `:`
                 write `command="ls"`, or only the value
-            6:13 `:` K0112 arguments are not given with `:`
+            6:13 `:` K0112 arguments use `=`, not `:`
                 write `grace=2m`, or only the value
         "#]],
     );
@@ -87,9 +87,9 @@ fn spaces_around_an_equals_sign_keep_the_whole_value() {
         "each node in workers {\n install kubelet version = v1.34.2\n run command \"x\" unless = \"test -f /a b\"\n}\n\
          each node in nodes where name = \"w1\" { drain }\nif count(workers) = 3 { drain }",
         expect![[r#"
-            4:26 `=` K0112 an argument has no spaces around its `=`
+            4:26 `=` K0112 unexpected space around `=`
                 write `version=v1.34.2`
-            5:25 `=` K0112 an argument has no spaces around its `=`
+            5:25 `=` K0112 unexpected space around `=`
                 write `unless="test -f /a b"`
             7:31 `=` K0112 `=` is not a comparison
                 write `==`
@@ -105,11 +105,11 @@ fn an_option_of_each_needs_an_equals_sign_without_spaces() {
         "each node in workers batch: 2 { drain }\neach node in nodes where worker canary = 1 { drain }\n\
          each node in workers batch := [1, 5] { drain }",
         expect![[r#"
-            3:27 `:` K0112 arguments are not given with `:`
+            3:27 `:` K0112 arguments use `=`, not `:`
                 write `batch=2`
-            4:40 `=` K0112 an argument has no spaces around its `=`
+            4:40 `=` K0112 unexpected space around `=`
                 write `canary=1`
-            5:28 `:=` K0112 a value is given with `=`
+            5:28 `:=` K0112 missing `=` before the value
                 write `batch=[1, 5]`
         "#]],
     );
@@ -121,13 +121,13 @@ fn the_name_of_an_argument_needs_an_equals_sign() {
         "each node in workers {\n drain emptydir delete\n drain node grace 2m\n install kubelet version v1.34.2\n \
          drain grace=2m emptydir delete\n}",
         expect![[r#"
-            4:8 `emptydir delete` K0112 a value is given with `=`
+            4:8 `emptydir delete` K0112 missing `=` before the value
                 write `emptydir=delete`
-            5:13 `grace 2m` K0112 a value is given with `=`
+            5:13 `grace 2m` K0112 missing `=` before the value
                 write `grace=2m`
-            6:18 `version v1.34.2` K0112 a value is given with `=`
+            6:18 `version v1.34.2` K0112 missing `=` before the value
                 write `version=v1.34.2`
-            7:17 `emptydir delete` K0112 a value is given with `=`
+            7:17 `emptydir delete` K0112 missing `=` before the value
                 write `emptydir=delete`
         "#]],
     );
@@ -138,9 +138,9 @@ fn a_param_needs_a_type() {
     check(
         "playbook \"p\"\nparam target = v1.34.2\nstage s { }\n",
         expect![[r#"
-        2:14 `=` K0112 a parameter needs a type
-            write `param target: TYPE = v1.34.2`
-    "#]],
+            2:14 `=` K0112 missing parameter type
+                write `param target: TYPE = v1.34.2`
+        "#]],
     );
 }
 
@@ -150,12 +150,12 @@ fn quotes_are_only_for_strings() {
         "playbook \"p\"\nstage \"workers\" { drain }\nstage b {\n run command \"a\" on=local { undo \"b\" }\n}\n\
          stage c { run command \"never closed }\n",
         expect![[r#"
-            2:7 `"` K0112 a stage has a name and not a title
-                write it without quotes: `stage workers { ... }`
-            4:34 `"` K0112 an `undo` is a block
+            2:7 `"` K0112 a stage name cannot be quoted
+                remove the quotes: `stage workers { ... }`
+            4:34 `"` K0112 `undo` requires a block
                 write `undo { run command "..." }`
-            6:23 `"never closed` K0104 the closing quote is missing
-                add a `"` on the same line; put a string with several lines into `"""`
+            6:23 `"never closed` K0104 unterminated string
+                add a closing `"` on this line, or use `"""` for a multi-line string
         "#]],
     );
 }
@@ -178,15 +178,15 @@ fn node_names_and_unknown_sets() {
         "drain node=w1\neach node in all { drain }\neach node in worker { drain }\nrun command \"ls\"\ndrain",
         expect![[r#"
             3:12 `w1` K0202 unknown name `w1`
-                a node by its name is `first(nodes("w1"))`
+                to select a node by name, write `first(nodes("w1"))`
             4:14 `all` K0202 unknown name `all`
                 declare it: `param all: TYPE`
             5:14 `worker` K0202 unknown name `worker`
                 did you mean `workers`?
-            6:1 `run command "ls"` K0303 `run command` needs `on`, because it is not inside an `each` over nodes
-                put the step into `each node in workers { }`, or run it here: `on=local`
-            7:1 `drain` K0303 `drain` needs `node`, because it is not inside an `each` over nodes
-                put the step into `each node in workers { }`, or give the node: `node=...`
+            6:1 `run command "ls"` K0303 `run command` requires `on` outside an `each` over nodes
+                move the step into `each node in workers { }`, or run it locally: `on=local`
+            7:1 `drain` K0303 `drain` requires `node` outside an `each` over nodes
+                move the step into `each node in workers { }`, or pass a node: `node=...`
         "#]],
     );
 }
@@ -210,15 +210,15 @@ fn keywords_of_other_languages() {
         "each node in workers do {\n if node.ready then { drain }\n elif node.worker { uncordon }\n fi\n\
          drain { retry 3 times }\n}",
         expect![[r#"
-            3:22 `do` K0112 an `each` has no `do`
+            3:22 `do` K0112 unexpected `do` after `each`
                 write `each node in SET { ... }`
-            4:16 `then` K0112 an `if` has no `then`
+            4:16 `then` K0112 unexpected `then` after `if`
                 write `if CONDITION { ... }`
-            5:2 `elif` K0112 a second condition is an `else if`
+            5:2 `elif` K0112 conditions are chained with `else if`
                 write `else if CONDITION { ... }`
-            6:2 `fi` K0112 a block starts with `{` and ends with `}`
+            6:2 `fi` K0112 blocks are delimited by `{` and `}`
                 remove it
-            7:17 `times` K0112 `retry` needs only a number
+            7:17 `times` K0112 `retry` takes only a number
                 write `retry 3`
         "#]],
     );
@@ -226,13 +226,13 @@ fn keywords_of_other_languages() {
         "each node in workers {\n if node.ready then { drain }\n elif node.worker { uncordon }\n fi\n\
          drain { retry 3 times }\n}",
         expect![[r#"
-            4:16 `then` K0112 an `if` has no `then`
+            4:16 `then` K0112 unexpected `then` after `if`
                 write `if CONDITION { ... }`
-            5:2 `elif` K0112 a second condition is an `else if`
+            5:2 `elif` K0112 conditions are chained with `else if`
                 write `else if CONDITION { ... }`
-            6:2 `fi` K0112 a block starts with `{` and ends with `}`
+            6:2 `fi` K0112 blocks are delimited by `{` and `}`
                 remove it
-            7:17 `times` K0112 `retry` needs only a number
+            7:17 `times` K0112 `retry` takes only a number
                 write `retry 3`
         "#]],
     );
@@ -244,13 +244,13 @@ fn other_operators_instead_of_an_equals_sign() {
         "install kubeadm version => v1.34.2\ninstall kubeadm version := v1.34.2\ninstall kubeadm version == v1.34.2\n\
          run command \"x\" on= local",
         expect![[r#"
-            3:25 `=>` K0112 a value is given with `=`
+            3:25 `=>` K0112 missing `=` before the value
                 write `version=v1.34.2`
-            4:25 `:=` K0112 a value is given with `=`
+            4:25 `:=` K0112 missing `=` before the value
                 write `version=v1.34.2`
-            5:25 `==` K0112 a value is given with `=`
+            5:25 `==` K0112 missing `=` before the value
                 write `version=v1.34.2`
-            6:19 `=` K0112 an argument has no spaces around its `=`
+            6:19 `=` K0112 unexpected space around `=`
                 write `on=local`
         "#]],
     );
@@ -273,9 +273,9 @@ fn templates_in_a_string() {
     steps(
         "run command \"echo ${{ target }}\" on=local",
         expect![[r#"
-        3:19 `${{ target }}` K0112 kup has no templates
-            write `${target}`
-    "#]],
+            3:19 `${{ target }}` K0112 template syntax is not supported
+                write `${target}`
+        "#]],
     );
 }
 
@@ -284,12 +284,12 @@ fn a_version_without_its_patch_release() {
     steps(
         "install kubeadm version=v1.34\ninstall kubeadm version=1.34",
         expect![[r#"
-            3:1 `install kubeadm version=v1.34` K0303 `install` needs `node`, because it is not inside an `each` over nodes
-                put the step into `each node in workers { }`, or give the node: `node=...`
+            3:1 `install kubeadm version=v1.34` K0303 `install` requires `node` outside an `each` over nodes
+                move the step into `each node in workers { }`, or pass a node: `node=...`
             3:25 `v1.34` K0301 expected a version, found a minor version
-                add the patch release, for example `v1.34.2`
-            4:1 `install kubeadm version=1.34` K0303 `install` needs `node`, because it is not inside an `each` over nodes
-                put the step into `each node in workers { }`, or give the node: `node=...`
+                add the patch version, for example `v1.34.2`
+            4:1 `install kubeadm version=1.34` K0303 `install` requires `node` outside an `each` over nodes
+                move the step into `each node in workers { }`, or pass a node: `node=...`
             4:25 `1.34` K0107 `1.34` is not a number; if it is a version, write `v1.34`
         "#]],
     );
@@ -331,7 +331,7 @@ fn verbs_with_other_words_or_other_signs_between_them() {
             9:2 `exec` K0201 unknown verb `exec`
                 did you mean `run command`?
             10:2 `run` K0201 unknown verb `run`
-                verbs that begin with `run`: `run command` and `run script`
+                verbs that start with `run`: `run command` and `run script`
             12:1 `etcd_snapshot` K0201 unknown verb `etcd_snapshot`
                 did you mean `etcd snapshot`?
         "#]],
@@ -364,11 +364,11 @@ fn arguments_of_ansible_and_kubectl_lead_to_the_words_of_kup() {
             4:7 `force` K0203 `drain` has no argument `force`
                 to evict pods without a controller, write `unmanaged=delete`
             5:17 `register` K0203 `run command` has no argument `register`
-                `let` names the result of a step: `let NAME = STEP`
+                bind a step's result with `let`: `let NAME = STEP`
             5:30 `ignore_errors` K0203 `run command` has no argument `ignore_errors`
-                end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`
-            6:1 `ignore_errors` K0112 kup does not ignore a failed step
-                end the command line with `|| true`; or continue with the other nodes: `on failure { continue failures=2 }`
+                append `|| true` to the command, or continue with the other nodes: `on failure { continue failures=2 }`
+            6:1 `ignore_errors` K0112 failed steps cannot be ignored
+                append `|| true` to the command, or continue with the other nodes: `on failure { continue failures=2 }`
         "#]],
     );
 }
@@ -379,11 +379,11 @@ fn nodes_and_orders_that_need_another_form() {
         "playbook \"p\"\nparam old: nodes = cp2, cp3 # two\nparam list: [string] = \"a\", \"b\"\n\
          stage s { each node in workers order by is the leader(node) last { reboot } }",
         expect![[r#"
-            2:23 `,` K0112 a default is a single value
+            2:23 `,` K0112 a default must be a single value
                 write `nodes("cp2", "cp3")`
-            3:27 `,` K0112 a default is a single value
+            3:27 `,` K0112 a default must be a single value
                 write `["a", "b"]`
-            4:44 `the leader` K0112 the name of a task after `order by` must be one word
+            4:44 `the leader` K0112 a task name in `order by` must be one word
                 rename the task, for example to `is_the_leader`
         "#]],
     );

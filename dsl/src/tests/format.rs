@@ -400,7 +400,7 @@ fn a_text_with_syntax_errors_is_not_formatted() {
     let drawn: String = errors.diagnostics.iter().map(|d| super::line(&errors.sources, d)).collect();
     expect![[r#"
         3:9 `@` K0101 expected the end of the line, `{`, an argument or a value, found `@`
-        2:9 `{` K0102 a `}` is missing
+        2:9 `{` K0102 unclosed `{`
             add a `}` where the block ends
     "#]]
     .assert_eq(&drawn);

@@ -289,13 +289,13 @@ fn hover_describes_a_word() {
               source   "dnf(8), dnf.conf(5)", "a real dnf in `tests/tools/dnf.rs`"
             ```
 
-            Changes the node's Kubernetes package repository to a minor release, and reads its index. `base` selects a mirror:
-            it is the part of the address before `/v1.34/`. With `key=fetch`, kup also downloads the signing key, if
-            the old one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
-            already has. If the repository serves an old key, kup asks that of the newest release too. Old keys stay, even after an undo.
-            If kubeadm and the kubelet of the node are plain files, `base` is a mirror of https://dl.k8s.io/release, or a folder on
-            the node. The node keeps it in /var/lib/kup/releases for later installations.
-            With `down=only`, a node with the repository of an older minor release keeps it.
+            Points the node's Kubernetes package repository to a minor version, and refreshes the package index. `base` selects
+            a mirror: it is the part of the URL before `/v1.34/`. With `key=fetch`, kup also downloads the signing key if the
+            current one expires within 30 days or the repository changes. Without TLS, it only accepts a key that the node
+            already has. Old keys are kept, even after an undo. With `down=only`, a repository for an older minor version is
+            left unchanged.
+            If kubeadm and the kubelet are standalone binaries, `base` is a mirror of https://dl.k8s.io/release or a directory
+            on the node, and is saved in /var/lib/kup/releases for later installs.
 
             *std/node*"#]],
     );
@@ -331,12 +331,12 @@ fn hover_describes_a_word() {
     hovers(
         "if box.zo|ne == \"a\" { drain }",
         expect![[r#"
-        `zone`
-        ```kup
-        zone: string
-        ```
+            `zone`
+            ```kup
+            zone: string
+            ```
 
-        a fact of a node, read when the plan is made, for example `eu-central-1a`"#]],
+            a node fact, read at plan time, for example `eu-central-1a`"#]],
     );
     hovers(
         "if count(work|ers) > 1 { drain }",
@@ -351,14 +351,14 @@ fn hover_describes_a_word() {
     hovers(
         "if co|unt(workers) > 1 { drain }",
         expect![[r#"
-        `count`
-        `count(set)`: the number of elements of a set or a list"#]],
+            `count`
+            `count(set)`: the number of items in a set or list"#]],
     );
     hovers(
         "tim|eout 3m",
         expect![[r#"
-        `timeout`
-        `timeout`: the time limit of one attempt"#]],
+            `timeout`
+            `timeout`: the time limit for each attempt"#]],
     );
     hovers("drain { # dr|ain\n }", expect![]);
 }
@@ -437,9 +437,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:281:13 `install`
+            std/node:280:13 `install`
             - test.kup:4:46 `install`
-            - std/node:281:13 `install`"#]],
+            - std/node:280:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

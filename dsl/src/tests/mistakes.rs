@@ -34,7 +34,7 @@ fn the_first_words_of_a_verb_suggest_the_whole_verb() {
             3:24 `kubeadm` K0201 unknown verb `kubeadm`
                 did you mean `kubeadm upgrade plan`?
             4:2 `wait` K0201 unknown verb `wait`
-                verbs that begin with `wait`: `wait applications`, `wait gpus`, `wait healthy`, `wait pods` and `wait until`
+                verbs that start with `wait`: `wait applications`, `wait gpus`, `wait healthy`, `wait pods` and `wait until`
             5:2 `check nodes` K0201 unknown verb `check nodes`
                 did you mean `check nodes ready`?
         "#]],
@@ -46,9 +46,9 @@ fn an_unknown_verb_without_a_similar_one_gets_a_general_hint() {
     steps(
         "run command \"x\" on=local\nfrobnicate the cluster",
         expect![[r#"
-        4:1 `frobnicate` K0201 unknown verb `frobnicate`
-            `kup doc verbs` lists the verbs; `use` imports the verbs of a module
-    "#]],
+            4:1 `frobnicate` K0201 unknown verb `frobnicate`
+                `kup doc verbs` lists all verbs; `use` imports a module's verbs
+        "#]],
     );
 }
 
@@ -83,9 +83,9 @@ fn a_wrong_type_shows_an_example() {
     steps(
         "each node in workers { drain grace=10% }",
         expect![[r#"
-        3:36 `10%` K0301 expected a duration, found a percentage
-            write for example `10m`
-    "#]],
+            3:36 `10%` K0301 expected a duration, found a percentage
+                try a value such as `10m`
+        "#]],
     );
 }
 
@@ -107,9 +107,9 @@ fn a_missing_argument_shows_its_name_and_type() {
     check(
         "use std/etcd\nplaybook \"p\"\nstage s { etcd snapshot }",
         expect![[r#"
-        3:11 `etcd snapshot` K0303 `etcd snapshot` needs `into`, a path
-            add `into="./file"`
-    "#]],
+            3:11 `etcd snapshot` K0303 `etcd snapshot` requires `into` (a path)
+                add `into="./file"`
+        "#]],
     );
 }
 
@@ -118,9 +118,9 @@ fn here_needs_a_loop_over_nodes() {
     steps(
         "drain",
         expect![[r#"
-        3:1 `drain` K0303 `drain` needs `node`, because it is not inside an `each` over nodes
-            put the step into `each node in workers { }`, or give the node: `node=...`
-    "#]],
+            3:1 `drain` K0303 `drain` requires `node` outside an `each` over nodes
+                move the step into `each node in workers { }`, or pass a node: `node=...`
+        "#]],
     );
 }
 
@@ -129,9 +129,9 @@ fn an_argument_can_require_its_name() {
     check(
         "use std/etcd\nplaybook \"p\"\nstage s { etcd snapshot \"./x\" }",
         expect![[r#"
-        3:25 `"./x"` K0306 the argument `into` of `etcd snapshot` needs its name
-            write `into=...`
-    "#]],
+            3:25 `"./x"` K0306 argument `into` of `etcd snapshot` must be passed by name
+                write `into=...`
+        "#]],
     );
 }
 
@@ -140,8 +140,8 @@ fn too_many_arguments_show_the_limit() {
     steps(
         "each node in workers { uncordon node node }",
         expect![[r#"
-        3:38 `node` K0304 `uncordon` takes only one argument without a name
-    "#]],
+            3:38 `node` K0304 `uncordon` takes only one positional argument
+        "#]],
     );
 }
 
@@ -150,11 +150,11 @@ fn two_steps_on_one_line_need_two_lines() {
     steps(
         "each node in workers { drain grace=1m uncordon\n uncordon node wait healthy }",
         expect![[r#"
-        3:39 `uncordon` K0305 an unnamed argument comes after a named one
-            `uncordon` begins a step; write the step on a separate line
-        4:16 `wait` K0304 `uncordon` takes only one argument without a name
-            `wait` begins a step; write the step on a separate line
-    "#]],
+            3:39 `uncordon` K0305 positional argument after a named argument
+                `uncordon` starts a new step; move it to a separate line
+            4:16 `wait` K0304 `uncordon` takes only one positional argument
+                `wait` starts a new step; move it to a separate line
+        "#]],
     );
 }
 
@@ -163,15 +163,15 @@ fn yaml_has_its_own_message() {
     steps(
         "- name: drain the node\nuncordon node=local",
         expect![[r#"
-        3:1 `- name: drain the node` K0112 this is YAML
-            write a step as words: `drain node`
-    "#]],
+            3:1 `- name: drain the node` K0112 playbooks are not YAML
+                write a step as a verb with arguments: `drain node`
+        "#]],
     );
     check(
         "- hosts: all\n  tasks:\n    - name: x\n",
         expect![[r#"
-            1:1 `- hosts: all` K0112 this is YAML
-                write a step as words: `drain node`
+            1:1 `- hosts: all` K0112 playbooks are not YAML
+                write a step as a verb with arguments: `drain node`
         "#]],
     );
 }
@@ -181,9 +181,9 @@ fn a_call_with_parentheses_has_its_own_message() {
     steps(
         "each node in workers { drain(node) }",
         expect![[r#"
-        3:24 `drain(node)` K0112 a step has no parentheses
-            write `drain node`
-    "#]],
+            3:24 `drain(node)` K0112 steps are called without parentheses
+                write `drain node`
+        "#]],
     );
 }
 
@@ -192,9 +192,9 @@ fn units_in_words_have_their_own_message() {
     steps(
         "each node in workers {\n drain { timeout 10 minutes }\n drain grace=10 minutes\n}",
         expect![[r#"
-            4:18 `10 minutes` K0112 write the unit directly after the number
+            4:18 `10 minutes` K0112 remove the space between the number and its unit
                 write `10m`
-            5:14 `10 minutes` K0112 write the unit directly after the number
+            5:14 `10 minutes` K0112 remove the space between the number and its unit
                 write `10m`
         "#]],
     );
@@ -215,9 +215,9 @@ fn typographic_quotes_have_their_own_message() {
     steps(
         "run command \u{201c}x\u{201d} on=local",
         expect![[r#"
-        3:13 `“` K0112 these are typographic quotes
-            write plain quotes: `"`
-    "#]],
+            3:13 `“` K0112 these are typographic quotes
+                use straight quotes: `"`
+        "#]],
     );
 }
 
@@ -237,11 +237,11 @@ fn spaces_around_an_equals_sign_have_their_own_message() {
     steps(
         "run command \"x\" on = local\nif 1 = 2 { }",
         expect![[r#"
-        3:20 `=` K0112 an argument has no spaces around its `=`
-            write `on=local`
-        4:6 `=` K0112 `=` is not a comparison
-            write `==`
-    "#]],
+            3:20 `=` K0112 unexpected space around `=`
+                write `on=local`
+            4:6 `=` K0112 `=` is not a comparison
+                write `==`
+        "#]],
     );
 }
 
@@ -250,9 +250,9 @@ fn commas_between_arguments_have_their_own_message() {
     steps(
         "run command \"x\" on=local, unless=\"y\"",
         expect![[r#"
-        3:25 `,` K0112 arguments are not separated by commas
-            write a space: `... unless=...`
-    "#]],
+            3:25 `,` K0112 arguments are not separated by commas
+                use a space: `... unless=...`
+        "#]],
     );
 }
 
@@ -276,10 +276,10 @@ fn templates_have_their_own_message() {
     steps(
         "run command {{ x }} on=local\nrun command $x on=local",
         expect![[r#"
-            3:13 `{{` K0112 kup has no templates
-                write only the name, or `"${name}"` in a string
-            4:13 `$` K0112 a name has no `$`
-                write only the name, or `"${name}"` in a string
+            3:13 `{{` K0112 template syntax is not supported
+                write the bare name, or `"${name}"` in a string
+            4:13 `$` K0112 names do not start with `$`
+                write the bare name, or `"${name}"` in a string
         "#]],
     );
 }
@@ -289,9 +289,9 @@ fn a_string_without_its_closing_quote_is_underlined() {
     steps(
         "run command \"x on=local\nrun command \"ok\" on=local",
         expect![[r#"
-        3:13 `"x on=local` K0104 the closing quote is missing
-            add a `"` on the same line; put a string with several lines into `"""`
-    "#]],
+            3:13 `"x on=local` K0104 unterminated string
+                add a closing `"` on this line, or use `"""` for a multi-line string
+        "#]],
     );
 }
 
@@ -300,16 +300,16 @@ fn a_missing_closing_brace_is_reported_at_the_opening_one() {
     check(
         "playbook \"p\"\nstage a {\n  run command \"x\" on=local\n\nstage b {\n  run command \"y\" on=local\n}\n",
         expect![[r#"
-        2:9 `{` K0102 a `}` is missing
-            add a `}` where the block ends
-    "#]],
+            2:9 `{` K0102 unclosed `{`
+                add a `}` where the block ends
+        "#]],
     );
     check(
         "playbook \"p\"\nstage a { each node in workers {\n  drain\n",
         expect![[r#"
-        2:32 `{` K0102 a `}` is missing
-            add a `}` where the block ends
-    "#]],
+            2:32 `{` K0102 unclosed `{`
+                add a `}` where the block ends
+        "#]],
     );
 }
 
@@ -342,9 +342,9 @@ fn a_step_at_the_top_level_has_its_own_message() {
     check(
         "playbook \"p\"\ndrain w1\nstage b { run command \"x\" on=local }",
         expect![[r#"
-        2:1 `drain` K0105 `drain` is a step, and steps are not allowed at the top level of a file
-            put steps into a stage: `stage NAME { ... }`
-    "#]],
+            2:1 `drain` K0105 step `drain` is not allowed at the top level of a file
+                move it into a stage: `stage NAME { ... }`
+        "#]],
     );
 }
 
@@ -366,11 +366,11 @@ fn policy_lines_are_checked() {
         expect![[r#"
             3:9 `10` K0107 `10` has no unit; write `10s` or `10m`
             4:7 `many` K0101 expected a number such as `3` or `10m`, found `many`
-            5:17 `5m..1s` K0311 the first delay is longer than the last one
+            5:17 `5m..1s` K0311 the initial delay is longer than the maximum delay
             6:7 `no-skw` K0209 unknown law `no-skw`
                 did you mean `no-skew`?
             7:28 `run command "y"` K0405 a step cannot contain steps
-                the block after a step contains only policies: timeout, retry, undo, name, long, allow, approve, window, before, after
+                a step's block can only contain policies: timeout, retry, undo, name, long, allow, approve, window, before, after
             8:1 `long` K0404 policies must come first in their block
                 move it before the first step
         "#]],
@@ -382,11 +382,11 @@ fn policy_is_allowed_only_in_a_scope() {
     steps(
         "if true { timeout 3m }\nparallel { long }",
         expect![[r#"
-        3:11 `timeout 3m` K0416 policies are not allowed in this block
-            put it into the block of a stage, a task, an `each` or a step
-        4:12 `long` K0416 policies are not allowed in this block
-            put it into the block of a stage, a task, an `each` or a step
-    "#]],
+            3:11 `timeout 3m` K0416 policies are not allowed in this block
+                move it to a stage, task, `each` or step block
+            4:12 `long` K0416 policies are not allowed in this block
+                move it to a stage, task, `each` or step block
+        "#]],
     );
 }
 
@@ -395,11 +395,11 @@ fn an_unknown_name_suggests_a_similar_one_in_scope() {
     check(
         "playbook \"p\"\nparam target: version\nstage s { run command \"${targt}\" on=local\n run command hello on=local }",
         expect![[r#"
-        3:26 `targt` K0202 unknown name `targt`
-            did you mean `target`?
-        4:14 `hello` K0202 unknown name `hello`
-            write strings in quotes: `"hello"`
-    "#]],
+            3:26 `targt` K0202 unknown name `targt`
+                did you mean `target`?
+            4:14 `hello` K0202 unknown name `hello`
+                strings must be quoted: `"hello"`
+        "#]],
     );
 }
 
@@ -410,11 +410,11 @@ fn an_unknown_word_that_is_compared_with_a_string_needs_quotes() {
          if environment == \"test\" { drain }\n}",
         expect![[r#"
             4:18 `w1` K0202 unknown name `w1`
-                write strings in quotes: `"w1"`
+                strings must be quoted: `"w1"`
             5:5 `w2` K0202 unknown name `w2`
-                write strings in quotes: `"w2"`
+                strings must be quoted: `"w2"`
             6:13 `w3` K0202 unknown name `w3`
-                write strings in quotes: `"w3"`
+                strings must be quoted: `"w3"`
             7:5 `environment` K0202 unknown name `environment`
                 declare it: `param environment: TYPE`
         "#]],
@@ -442,7 +442,7 @@ fn an_unknown_type_suggests_a_similar_one() {
             3:10 `int` K0204 unknown type `int`
                 did you mean `number`?
             4:10 `banana` K0204 unknown type `banana`
-                types are version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret, `a | b`, `[T]`, `{ name: T }` and `T?`
+                valid types are version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret, `a | b`, `[T]`, `{ name: T }` and `T?`
             5:14 `a` K0211 duplicate word `a`
         "#]],
     );
@@ -453,8 +453,8 @@ fn stages_must_exist_and_have_no_cycle() {
     check(
         "playbook \"p\"\nstage a after c { run command \"x\" on=local }\nstage b { run command \"x\" on=local }\nstage c { run command \"x\" on=local }\nstage d after bb { run command \"x\" on=local }\nstage d { run command \"x\" on=local }",
         expect![[r#"
-            2:7 `a` K0408 stages wait for each other in a cycle: a -> b -> c -> a
-                set the order of the stages with `after`
+            2:7 `a` K0408 cyclic stage dependency: a -> b -> c -> a
+                order the stages with `after`
             5:15 `bb` K0205 unknown stage `bb`
                 the stages are `a`, `b`, `c` and `d`
             6:7 `d` K0211 duplicate stage `d`
@@ -467,14 +467,14 @@ fn each_needs_a_set_or_a_list() {
     steps(
         "each x in 3 { run command \"x\" on=local }\neach n in workers order by gp last batch=0 canry=1 { drain }",
         expect![[r#"
-        3:11 `3` K0313 `each` cannot iterate over a number
-            give a set such as `workers`, or a list such as `[a, b]`
-        4:28 `gp` K0207 unknown fact `gp`
-            did you mean `gpu`?
-        4:42 `0` K0311 a batch must be at least 1
-        4:44 `canry` K0203 `each` has no argument `canry`
-            did you mean `canary`?
-    "#]],
+            3:11 `3` K0313 `each` cannot iterate over a number
+                use a set such as `workers`, or a list such as `[a, b]`
+            4:28 `gp` K0207 unknown fact `gp`
+                did you mean `gpu`?
+            4:42 `0` K0311 a batch must be at least 1
+            4:44 `canry` K0203 `each` has no argument `canry`
+                did you mean `canary`?
+        "#]],
     );
 }
 
@@ -484,10 +484,10 @@ fn a_condition_must_be_a_bool() {
         "if workers { run command \"x\" on=local }\nif 1 == \"a\" { }\nif count(workers) > 10% { }",
         expect![[r#"
             3:4 `workers` K0308 expected a condition, found a set of nodes
-                compare it with something: `==`, `!=`, `<`, `in`
-            4:4 `1 == "a"` K0307 `==` does not accept a number and a string
+                add a comparison: `==`, `!=`, `<`, `in`
+            4:4 `1 == "a"` K0307 cannot apply `==` to a number and a string
                 convert the other side to a string: `"${name}"`
-            5:4 `count(workers) > 10%` K0307 `>` does not accept a number and a percentage
+            5:4 `count(workers) > 10%` K0307 cannot apply `>` to a number and a percentage
         "#]],
     );
 }
@@ -503,7 +503,7 @@ fn unknown_facts_and_functions_suggest_similar_ones() {
                 did you mean `first`?
             5:26 `kublet` K0207 unknown fact `kublet`
                 did you mean `kubelet`?
-            7:4 `label("x")` K0314 `label` needs the node of a `where` or an `each`
+            7:4 `label("x")` K0314 `label` is only available inside a `where` or an `each`
                 write `nodes where label("pool") == "gpu"`
             8:4 `first(nodes, workers)` K0312 `first` takes one set of nodes
         "#]],
@@ -515,18 +515,18 @@ fn a_failure_handler_needs_exactly_one_decision() {
     check(
         "playbook \"p\"\nstage s { pause \"x\" }\non failure { run command \"x\" on=local }",
         expect![[r#"
-        2:11 `pause "x"` K0409 `pause` decides how a run continues, and is allowed only in `on failure`
-            write it in `on failure { ... }`
-        3:14 `run command "x" on=local` K0410 `on failure` needs exactly one step that decides how the run continues
-            write one of `pause "..."`, `rollback`, `abort`, `continue failures=N`
-    "#]],
+            2:11 `pause "x"` K0409 `pause` is only allowed in `on failure`
+                move it into `on failure { ... }`
+            3:14 `run command "x" on=local` K0410 `on failure` must contain exactly one action
+                write one of `pause "..."`, `rollback`, `abort`, `continue failures=N`
+        "#]],
     );
     check(
         "playbook \"p\"\nstage s { run command \"x\" on=local }\non failure { }\non failure { abort }\non failure { rollback }",
         expect![[r#"
-            3:4 `failure` K0410 `on failure` needs exactly one step that decides how the run continues
+            3:4 `failure` K0410 `on failure` must contain exactly one action
                 write one of `pause "..."`, `rollback`, `abort`, `continue failures=N`
-            5:4 `failure` K0211 duplicate handler of `failure`
+            5:4 `failure` K0211 duplicate handler for `failure`
         "#]],
     );
 }
@@ -536,8 +536,8 @@ fn a_recursive_task_is_reported_with_its_cycle() {
     check(
         "playbook \"p\"\nstage s { ping node=local }\ntask ping (; node: node) { pong node=node }\ntask pong (; node: node) { ping node=node }",
         expect![[r#"
-        4:28 `ping node=node` K0406 a task calls itself: `ping` -> `pong` -> `ping`
-    "#]],
+            4:28 `ping node=node` K0406 recursive task: `ping` -> `pong` -> `ping`
+        "#]],
     );
 }
 
@@ -552,9 +552,9 @@ fn an_ambiguous_step_lists_both_verbs() {
     check(
         "playbook \"p\"\nstage s { show all }\ntask show (what: all | some) { run command \"${what}\" on=local }\ntask show all { run command \"x\" on=local }",
         expect![[r#"
-        2:11 `show all` K0212 this step is ambiguous: it can be `show all` of `test.kup` or `show` of `test.kup`
-            rename one of the two tasks, or remove the `use` of one module
-    "#]],
+            2:11 `show all` K0212 ambiguous step: it could be `show all` of `test.kup` or `show` of `test.kup`
+                rename one of the tasks, or remove one of the imports
+        "#]],
     );
 }
 
@@ -563,9 +563,9 @@ fn a_verb_cannot_begin_with_a_keyword() {
     check(
         "playbook \"p\"\nstage s { run command \"x\" on=local }\ntask each thing () { run command \"x\" on=local }",
         expect![[r#"
-        3:6 `each` K0213 `each` is a keyword, and no verb can begin with it
-            begin the verb with another word
-    "#]],
+            3:6 `each` K0213 a verb cannot start with the keyword `each`
+                start the verb with a different word
+        "#]],
     );
 }
 
@@ -578,7 +578,7 @@ fn a_native_task_must_declare_its_effect() {
                 write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
             6:3 `neds` K0106 unknown clause `neds`
                 did you mean `needs`?
-            7:11 `soon` K0107 `soon` must be a duration such as `30m`, or a parameter of this type
+            7:11 `soon` K0107 `soon` must be a duration such as `30m`, or a duration parameter
             8:13 `b` K0411 the native task `b` does not declare its effect
                 add `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts node` or `decides`
         "#]],
@@ -590,14 +590,14 @@ fn unused_modules_params_and_tasks_are_warnings() {
     check(
         "use std/etcd\nplaybook \"p\"\nparam x: number = 3\nstage s { run command \"x\" on=local }\ntask idle () { run command \"x\" on=local }",
         expect![[r#"
-        1:5 `std/etcd` warning K0217 the module `std/etcd` is never used
-            remove it, or use it
-        3:7 `x` warning K0215 the parameter `x` is never used
-            remove it, or use it
-        5:6 `idle` warning K0216 the task `idle` is never used
-            remove it, or use it
-        ok
-    "#]],
+            1:5 `std/etcd` warning K0217 unused module `std/etcd`
+                use it, or remove it
+            3:7 `x` warning K0215 unused parameter `x`
+                use it, or remove it
+            5:6 `idle` warning K0216 unused task `idle`
+                use it, or remove it
+            ok
+        "#]],
     );
 }
 
@@ -614,22 +614,22 @@ fn a_playbook_needs_a_title_and_a_stage() {
         "# nothing\n",
         expect![[r#"
             K0115 the file is empty
-                begin with `playbook "what it does"` and a `stage`
+                start with `playbook "what it does"` and a `stage`
         "#]],
     );
     check(
         "playbook \"p\"",
         expect![[r#"
-        K0414 the playbook has no stage, so it would do nothing
-            add `stage NAME { ... }`
-    "#]],
+            K0414 the playbook has no stages
+                add `stage NAME { ... }`
+        "#]],
     );
     check(
         "playbook \"p\"\nplaybook \"q\"\nstage s { run command \"x\" on=local }",
         expect![[r#"
-        2:1 `playbook` K0402 a file can have only one `playbook`
-            keep one title, or make two files
-    "#]],
+            2:1 `playbook` K0402 a file can have only one `playbook`
+                remove one, or split the file
+        "#]],
     );
 }
 
@@ -638,15 +638,15 @@ fn escapes_and_interpolation_are_checked() {
     steps(
         "run command \"a\\q ${} ${1 +} ${x\" on=local",
         expect![[r#"
-        3:15 `\q` K0110 unknown escape `\q`
-            escapes are `\n`, `\t`, `\"`, `\\` and `\$`
-        3:18 `${}` K0111 `${}` is not a valid `${...}`
-            write `${name}`, or `\$` for a dollar sign
-        3:22 `${1 +}` K0111 `${1 +}` is not a valid `${...}`
-            write `${name}`, or `\$` for a dollar sign
-        3:29 `${x` K0111 `${x` is not a valid `${...}`
-            write `${name}`, or `\$` for a dollar sign
-    "#]],
+            3:15 `\q` K0110 unknown escape `\q`
+                valid escapes are `\n`, `\t`, `\"`, `\\` and `\$`
+            3:18 `${}` K0111 invalid interpolation `${}`
+                write `${name}`, or `\$` for a dollar sign
+            3:22 `${1 +}` K0111 invalid interpolation `${1 +}`
+                write `${name}`, or `\$` for a dollar sign
+            3:29 `${x` K0111 invalid interpolation `${x`
+                write `${name}`, or `\$` for a dollar sign
+        "#]],
     );
 }
 
@@ -706,16 +706,16 @@ fn binary_and_large_files_are_refused() {
     check(
         "playbook \"p\"\0",
         expect![[r#"
-        K0113 this is not a text file
-            give the path of a `.kup` file
-    "#]],
+            K0113 this is not a text file
+                pass the path to a `.kup` file
+        "#]],
     );
     let large = " ".repeat(crate::source::LIMIT + 1);
     check(
         &large,
         expect![[r#"
-        K0114 the file has 16777217 bytes, and the limit is 16777216
-    "#]],
+            K0114 the file is too large (16777217 bytes; the limit is 16777216)
+        "#]],
     );
 }
 
@@ -728,7 +728,7 @@ fn consequences_of_a_mistake_are_not_reported() {
             3:10 `nubmer` K0204 unknown type `nubmer`
                 did you mean `number`?
             5:12 `3` K0313 `each` cannot iterate over a number
-                give a set such as `workers`, or a list such as `[a, b]`
+                use a set such as `workers`, or a list such as `[a, b]`
             7:9 `aftr` K0101 expected `after` or `{`, found `aftr`
             8:16 `strin` K0204 unknown type `strin`
                 did you mean `string`?
@@ -737,9 +737,9 @@ fn consequences_of_a_mistake_are_not_reported() {
     check(
         "use std/prefligt, ./nothing\nplaybook \"p\"\nstage s { check nodes ready\n announce \"x\" }",
         expect![[r#"
-            1:5 `std/prefligt` K0206 cannot use `std/prefligt`: kup ships no such module
+            1:5 `std/prefligt` K0206 cannot import `std/prefligt`: no such built-in module
                 did you mean `std/preflight`?
-            1:19 `./nothing` K0206 cannot use `./nothing`: there is no such file
+            1:19 `./nothing` K0206 cannot import `./nothing`: no such file
         "#]],
     );
 }
@@ -752,10 +752,10 @@ fn modules_that_use_each_other_are_reported_with_their_cycle() {
         ("books/b.kup", "use ./a\nparam x: number\nstage s { }"),
     ];
     expect![[r#"
-        books/b.kup:1:5 `./a` K0407 modules use each other in a cycle: books/a.kup -> books/b.kup -> books/a.kup
+        books/b.kup:1:5 `./a` K0407 cyclic module import: books/a.kup -> books/b.kup -> books/a.kup
             move the shared tasks into a third file
         books/b.kup:3:7 `s` K0403 `stage` is not allowed in a module
-            a module has no title, no stage and no `on failure`; it adds steps with `at stage NAME`
+            a module has no title, stages or `on failure`; add steps with `at stage NAME`
     "#]].assert_eq(&super::draw(&super::run(&files)));
 }
 
@@ -766,7 +766,7 @@ fn a_result_keeps_its_type() {
          let now = read command \"cat x\"\nwhen now != threads { drain }\nlet todo = os updates\nwhen todo { drain }\n\
          run script script\n} }",
         expect![[r#"
-            7:6 `now != threads` K0307 `!=` does not accept a string and a number
+            7:6 `now != threads` K0307 cannot apply `!=` to a string and a number
                 convert the other side to a string: `"${name}"`
             9:6 `todo` K0308 expected a condition, found a record `{ wanted: bool, packages: number, kernel: bool, reboot: bool }`
                 use one of its fields: `result.field`

@@ -60,7 +60,7 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
     told(
         text,
         &answers,
-        expect![[r#"Decided { verdict: Wait { reason: "the status is 503", again: 15000 }, said: [] }"#]],
+        expect![[r#"Decided { verdict: Wait { reason: "HTTP status 503", again: 15000 }, said: [] }"#]],
     );
     answers = vec![answer(200, r#"{"data":[2.5]}"#)];
     told(
@@ -84,8 +84,8 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
 
 #[test]
 fn a_mistake_is_told_with_its_line() {
-    told("\nlet a = node.nmae;", &[], expect![[r#"Broken("Property not found: nmae in line 2")"#]]);
-    told("throw \"no\"", &[], expect![[r#"Broken("no in line 1")"#]]);
+    told("\nlet a = node.nmae;", &[], expect![[r#"Broken("Property not found: nmae at line 2")"#]]);
+    told("throw \"no\"", &[], expect![[r#"Broken("no at line 1")"#]]);
     told(
         "say(1) +",
         &[],

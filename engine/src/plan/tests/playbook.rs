@@ -94,12 +94,12 @@ fn the_shipped_playbook_becomes_the_official_order() {
               cp1
                 ? download packages version=v1.34.2
                 ? download images version=v1.34.2
-              cp2: as cp1
+              cp2: same as cp1
               3 lanes, 20 at a time
               w1
                 ? download packages version=v1.34.2
                 ? download images version=v1.34.2
-              w2, w3: as w1
+              w2, w3: same as w1
 
         backup
           ? etcd snapshot into=./snapshots
@@ -156,7 +156,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
                   ? wait healthy
                   ? uncordon
               ? wait applications
-            w3: as w1
+            w3: same as w1
             w2
               upgrade worker
                 ? package repository minor=v1.34
@@ -179,7 +179,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
             ? check versions are=v1.34.2
           ? wait workloads noted=./snapshots
 
-        no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane goes back by one minor
-        51 changes, 40 to look, 0 done already, 0 not needed
+        no rollback after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane downgrades by one minor version
+        51 changes, 40 to check, 0 already done, 0 not needed
     "#]].assert_eq(&crate::plan::show(&plan, &inventory));
 }

@@ -63,13 +63,13 @@ fn a_fresh_cluster() {
                   + restart kubelet
                   ? wait healthy
                   + uncordon
-              w3, w4, w2: as w1
+              w3, w4, w2: same as w1
 
             validate
               ? wait healthy cluster
 
-            no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane
-            37 changes, 7 to look, 1 done already, 0 not needed
+            no rollback after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane
+            37 changes, 7 to check, 1 already done, 0 not needed
         "#]],
     );
 }
@@ -135,12 +135,12 @@ fn a_cluster_that_is_upgraded_already() {
                   = restart kubelet                  is v1.34.2
                   - wait healthy                     no earlier step changes w1
                   = uncordon                         is v1.34.2
-              w2: as w1
+              w2: same as w1
 
             validate
               - wait healthy cluster  no earlier step changes anything
 
-            0 changes, 0 to look, 16 done already, 8 not needed
+            0 changes, 0 to check, 16 already done, 8 not needed
         "#]],
     );
 }

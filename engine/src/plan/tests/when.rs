@@ -51,8 +51,8 @@ fn both_sides_are_planned_and_counted_as_maybe() {
               ~ run command say  v1.33.4 -> v1.34.2
             + uncordon  v1.33.4 -> v1.34.2
 
-        no way back after the first of s/w1/run-command, s/w1/run-command#2: nobody knows what it changes
-        1 change, 3 maybe, 1 to look, 0 done already, 0 not needed
+        no rollback after the first of s/w1/run-command, s/w1/run-command#2: nobody knows what it changes
+        1 change, 3 possible, 1 to check, 0 already done, 0 not needed
     "#]]
     .assert_eq(&show(&plan, &inventory(1, 1)));
     assert!(plan.has_work());
