@@ -187,7 +187,7 @@ mod tests {
     fn reports_the_position_of_invalid_yaml() {
         assert_eq!(documents("a: 1\nb: [\n").unwrap_err().message, "invalid YAML at line 2, column 4");
         assert_eq!(documents("a:\n\tb: 1\n").unwrap_err().hint, "indent with spaces, not with tabs");
-        assert!(documents("a:\u{a0}1\nb: 2\n").unwrap_err().hint.contains("non-breaking space"));
+        assert!(documents("a:\u{a0}1\nb: 2\n").unwrap_err().hint.contains("no-break space"));
     }
 
     #[test]

@@ -98,7 +98,7 @@ fn the_preflight_checks_pass_on_a_fresh_cluster() {
     simulate(&[], |mut s| async move {
         let to = |version: &str| Value::Version(version.parse().unwrap());
         let text = s.run("check nodes ready", "", &[]).await.unwrap();
-        assert_eq!(text, Value::Text("8 nodes ready".into()));
+        assert_eq!(text, Value::Text("8 nodes Ready".into()));
         let text = s.run("check disruption budgets", "", &[]).await.unwrap();
         assert_eq!(text, Value::Text("2 PDBs can be satisfied".into()));
         let args = [("to", to("v1.34.4")), ("within", Value::Word("minor".into()))];
@@ -150,7 +150,7 @@ fn a_drain_with_budgets_evicts_in_rounds() {
 fn a_blocked_drain_is_reported_and_undone() {
     simulate(&["F26@w1"], |mut s| async move {
         let failure = s.run("check disruption budgets", "", &[]).await.unwrap_err();
-        assert_eq!(failure.message, "budget default/stubborn-w1 allows 0 pods to be unavailable");
+        assert_eq!(failure.message, "PDB default/stubborn-w1 allows 0 pods to be unavailable");
         let failure = s.run("drain", "w1", &[]).await.unwrap_err();
         assert_eq!(failure.message, "it took too long");
         let last = s.reasons.last().unwrap();

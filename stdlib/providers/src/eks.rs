@@ -517,7 +517,7 @@ mod tests {
         let fixture = Fixture::default().says(DESCRIBE, &cluster_of("1.34"));
         assert_eq!(
             perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await,
-            Ok(Value::Text("it is 1.34".into()))
+            Ok(Value::Text("already at 1.34".into()))
         );
     }
 
@@ -541,7 +541,7 @@ mod tests {
         let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
         assert_eq!(
             text,
-            Value::Text("it is v1.21.0-eksbuild.1, newer than the default v1.20.2-eksbuild.3".into())
+            Value::Text("already at v1.21.0-eksbuild.1, newer than the default v1.20.2-eksbuild.3".into())
         );
     }
 
@@ -625,7 +625,7 @@ mod tests {
         let well = check("1.33", WELL, "{}", "refuse").await.unwrap();
         assert!(
             well.starts_with("EKS cluster prod is ACTIVE with v1.33")
-                && well.contains("in no node group: n1"),
+                && well.contains("belong to no node group: n1"),
             "{well}"
         );
         assert!(

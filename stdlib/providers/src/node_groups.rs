@@ -290,6 +290,6 @@ mod tests {
         let empty = judge(["1.34.2", "1.33.4", "1.34.2"], "v1.34.2").await.unwrap_err();
         assert_eq!(empty, "node pool batch is 1.33.4, not 1.34.2");
         let node = judge(["1.34.2"; 3], "v1.33.4").await.unwrap_err();
-        assert_eq!(node, "node n1 of node pool web runs v1.33.4");
+        assert_eq!(node, "node n1 in node pool web runs v1.33.4");
     }
 }

@@ -65,8 +65,8 @@ mod tests {
     fn a_name_without_a_value_and_a_value_without_a_place_are_errors() {
         for (text, values, wrong) in [
             ("a\n${B}", &[][..], "line 2 uses `${B}`, but `values` does not set `B`"),
-            ("a\n${B", &["B=1"], "line 2 has a `${` without its `}`"),
-            ("${B\npassword=x\n${B}", &["B=1"], "line 1 has a `${` without its `}`"),
+            ("a\n${B", &["B=1"], "line 2 has a `${` without a closing `}`"),
+            ("${B\npassword=x\n${B}", &["B=1"], "line 1 has a `${` without a closing `}`"),
             ("${A}", &["A=1", "B=2"], "`values` sets `B`, but the content does not use `${B}`"),
             ("${A}", &["A=1", "A=2"], "`A` is set twice"),
             ("${A}", &["A"], "`A` is not a NAME=VALUE pair, such as `PORT=8080`"),

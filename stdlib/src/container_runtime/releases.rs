@@ -246,7 +246,7 @@ mod tests {
                 .map(|hint| hint.to_string())
         };
         assert_eq!(hint("1.7.28", "2.2", &["2.2.1", "1.7.12"]), None);
-        assert!(hint("1.7.28", "2.2", &["2.3.6", "2.2.1"]).unwrap().starts_with("name 2.3.6 instead"));
+        assert!(hint("1.7.28", "2.2", &["2.3.6", "2.2.1"]).unwrap().starts_with("use 2.3.6 instead"));
         assert!(hint("1.6.20", "2.3", &["2.3.6", "1.7.28"]).unwrap().starts_with("upgrade to 1.7.28 first"));
     }
 

@@ -139,7 +139,7 @@ mod tests {
         let rest = three(16);
         let fixture = fixture.beside(rest);
         let said = perform(&EtcdMoveLeader, &fixture.step(&[])).await.unwrap();
-        assert_eq!(said.as_text(), Some("n3 leads"));
+        assert_eq!(said.as_text(), Some("n3 is the leader"));
         assert!(fixture.sent().contains(&moved));
     }
 

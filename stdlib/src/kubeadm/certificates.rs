@@ -160,7 +160,7 @@ ca                      Dec 28, 2034 23:36 UTC   8y              no
             .says("kubeadm certs check-expiration", TABLE);
         let found = Certificates::of(&Host::of(&fixture.step(&[])).unwrap()).await.unwrap();
         let told: Vec<String> = found.renewable().map(Certificate::remaining).collect();
-        assert_eq!(told, ["admin.conf 12 days", "apiserver expired"]);
+        assert_eq!(told, ["admin.conf expires in 12 days", "apiserver has expired"]);
         assert_eq!(found.certificates.len(), 4);
         assert!(found.certificates[2].externally_managed && found.certificates[3].missing);
         assert_eq!(found.certificate_authorities[0].remaining(), "ca expires in 2920 days");

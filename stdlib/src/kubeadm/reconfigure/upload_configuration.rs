@@ -239,7 +239,7 @@ mod tests {
         fixture.cluster.put(MAP, map);
 
         let failure = UPLOAD.check(&fixture.step(&[from()])).await.unwrap_err();
-        assert!(failure.message.ends_with("has: scheduler.extraArgs[v]"), "{failure:?}");
+        assert!(failure.message.ends_with("ClusterConfiguration: scheduler.extraArgs[v]"), "{failure:?}");
         assert!(failure.hint.starts_with("add them to the file"), "{failure:?}");
     }
 

@@ -228,7 +228,7 @@ mod tests {
                 "",
                 "the rollback window for v1.33 is closed, and the upgrade continues",
             ),
-            (["v1.34.4", "v1.34.4"], "", "already v1.34.4"),
+            (["v1.34.4", "v1.34.4"], "", "already at v1.34.4"),
         ] {
             assert_eq!(
                 judged("v1.34.4", &control_plane(&servers, configured, "3.5.21-0")),
@@ -264,8 +264,8 @@ mod tests {
                 "3.5.21-0",
                 "kube-apiserver emulate v1.32, not v1.33",
             ),
-            ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "3.5.15-0", "etcd of cp1 is 3.5.15-0"),
-            ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "latest", "etcd of cp1 is latest"),
+            ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "3.5.15-0", "etcd on cp1 is 3.5.15-0"),
+            ("v1.34.4", ["v1.33.4", "v1.33.4"], "", "latest", "etcd on cp1 is latest"),
         ] {
             let said = judged(to, &control_plane(&servers, configured, etcd));
             assert!(said.starts_with("refused: ") && said.contains(text), "{servers:?}: {said}");
