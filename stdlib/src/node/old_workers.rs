@@ -178,11 +178,11 @@ mod tests {
     async fn marks_only_old_workers_and_keeps_their_other_taints() {
         let cluster = cluster();
         let cx = upgrade(&cluster).await;
-        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(needs("2 old workers", "marked")));
+        assert_eq!(MarkOldWorkers.check(&cx).await, Ok(needs("2 old workers", "tainted")));
         MarkOldWorkers.start(&cx, &Value::None).await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk", OLD], vec![OLD], vec![]]);
         assert_eq!(MarkOldWorkers.check(&cx).await, Ok(Check::Done("no old workers to taint".into())));
-        assert_eq!(UnmarkWorkers.check(&cx).await, Ok(needs("2 marked workers", "unmarked")));
+        assert_eq!(UnmarkWorkers.check(&cx).await, Ok(needs("2 tainted workers", "untainted")));
         UnmarkWorkers.start(&cx, &Value::None).await.unwrap();
         assert_eq!(keys(&cluster), [vec!["disk"], vec![], vec![]]);
         assert_eq!(UnmarkWorkers.check(&cx).await, Ok(Check::Done("no worker is tainted".into())));

@@ -290,7 +290,11 @@ mod tests {
         assert_eq!(check("v1.34.2", json!({}), &["addon/kube-proxy"], [false, true]).unwrap(), well);
         let disabled = json!({ "proxy": { "disabled": true } });
         assert_eq!(check("v1.34.2", disabled.clone(), &[], [false, true]).unwrap(), well);
-        assert!(check("v1.32.0", disabled, &[], [false, true]).unwrap().contains("v1.32.0 skip"));
+        assert!(
+            check("v1.32.0", disabled, &[], [false, true])
+                .unwrap()
+                .contains("skips the addon/kube-proxy phase of kubeadm v1.32.0")
+        );
         assert!(!check("v1.31.9", json!({}), &[], [false, true]).unwrap().contains("skip"));
     }
 

@@ -505,7 +505,7 @@ mod tests {
         assert!(warned.contains("`--set container_runtime=auto`"), "{warned}");
         let crio = check(&Machine { runtime: "cri-o://1.35.2", ..WELL }, "v1.36").await.unwrap();
         assert!(
-            crio.contains("warning: n1: cri-o 1.35.2: v1.36 needs the cri-o of the same minor"),
+            crio.contains("warning: n1: cri-o 1.35.2: v1.36 needs the matching cri-o minor version"),
             "{crio}"
         );
         assert!(

@@ -609,7 +609,7 @@ mod tests {
                 "kube-controller-manager",
                 "--cluster-cidr=10.0.0.0/8",
                 "networking: { podSubnet: 10.1.0.0/16 }",
-                "networks",
+                "pod CIDRs",
             ),
             (APISERVER, "--etcd-servers=https://b:2379,https://c:2379", external, ""),
             (APISERVER, "--etcd-servers=https://[::1]:2379", "", ""),

@@ -113,7 +113,7 @@ mod tests {
         let mut cx = context(&cluster, "", &[]).await;
         assert_eq!(check(&cx).await.unwrap_err().message, "node w2 has never been Ready");
         cx.inventory = std::sync::Arc::new(cx.inventory.without(&["w2".to_string()]));
-        assert_eq!(check(&cx).await.unwrap(), "1 node ready; excluded: w2");
+        assert_eq!(check(&cx).await.unwrap(), "1 node Ready; excluded: w2");
     }
 
     #[tokio::test]

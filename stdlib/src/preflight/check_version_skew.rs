@@ -333,7 +333,7 @@ mod tests {
             "no: kubelet on w1 is v1.31.9: too old for v1.35.0, which allows a skew of 3 minor versions"
         );
         let old = self::check(&["cp1 v1.26.1 v1.26.1", "w1 - v1.24.0"], "v1.27.0", false);
-        assert!(old.contains("allows 2 minors"), "{old}");
+        assert!(old.contains("allows a skew of 2 minor versions"), "{old}");
     }
 
     #[test]

@@ -403,7 +403,9 @@ async fn the_pod_of_kup_is_evicted_last() {
     let sorted = sort_pods(&kube, "w1", Source::Etcd).await.unwrap();
     let mut permissions = Permissions::of(&cx).unwrap();
     assert!(
-        sorted.allowed_losses("w1", &permissions).is_err_and(|failure| failure.message.contains("emptyDirs"))
+        sorted
+            .allowed_losses("w1", &permissions)
+            .is_err_and(|failure| failure.message.contains("emptyDir data"))
     );
     permissions.own = own.map(str::to_string);
     sorted.allowed_losses("w1", &permissions).unwrap();
