@@ -164,7 +164,7 @@ mod tests {
         assert!(read(&["swap@w1"], &[" "]).unwrap_err().starts_with("`--why` is empty"));
         assert!(read(&["swap@w1"], &["..."]).unwrap_err().starts_with("`--why` still contains the"));
         assert_eq!(read(&["swap@w1"], &["再起動"]).unwrap(), ["swap@w1: 再起動"]);
-        assert!(read(&["swap@w1"], &["a", "b"]).unwrap_err().contains("2 reasons"));
+        assert!(read(&["swap@w1"], &["a", "b"]).unwrap_err().contains("but 2 `--why` options"));
     }
 
     #[test]

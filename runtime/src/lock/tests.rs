@@ -344,7 +344,7 @@ async fn on_one_machine_the_file_is_enough() {
     let ports = Ports { kube: None, ..Cluster::default().ports(0) };
     let lock = Lock::acquire(&ports, root.path(), "", "one", &who("a")).await.unwrap();
     let error = Lock::acquire(&ports, root.path(), "", "two", &who("a")).await.err().unwrap().to_string();
-    assert!(error.starts_with("`one@a (ann), process "), "{error}");
+    assert!(error.starts_with("the cluster has been locked by `one@a (ann), process "), "{error}");
     assert!(Lock::acquire(&ports, root.path(), "../x", "two", &who("a")).await.is_ok());
     lock.release().await;
     assert!(Lock::acquire(&ports, root.path(), "", "two", &who("a")).await.is_ok());

@@ -269,7 +269,7 @@ mod tests {
 
             pause().await;
             s.succeeds("cp1", APPLY).await;
-            let expected = format!("done-twice: cp1 has run `{APPLY}` twice");
+            let expected = format!("done-twice: cp1 ran `{APPLY}` twice");
             assert_eq!(s.node("cp1", |node| repeated(node)), Some(expected));
         });
     }

@@ -107,7 +107,7 @@ fn a_no_holds_the_run_and_begins_nothing() {
     driver.ok("a");
     driver.put(no(gate));
     assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
-    assert_eq!(driver.paused(), "bea refused: go on with b?");
+    assert_eq!(driver.paused(), "bea declined: go on with b?");
     assert!(driver.asked().is_empty());
     assert!(driver.scheduler.state().open_approvals.is_empty());
 }

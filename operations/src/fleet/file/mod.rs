@@ -717,7 +717,7 @@ until = 2020-12-31
             ("disk-space", "disk-spce", "did you mean `disk-space`?"),
             ("9999-12-31", "\"Friday\"", "line 29"),
             ("9999-12-31", "\"Friday\"", "`Friday` is not a date such as 2026-12-31"),
-            ("[\"dev-1\"]", "[]", "F, line 7: the wave `canary` has no clusters"),
+            ("[\"dev-1\"]", "[]", "F, line 7: wave `canary` has no clusters"),
             ("playbook", "playbok", "unknown field `playbok`"),
             ("playbook", "name = \"a-b\"\nplaybook", "F, line 2: `a-b` is not a valid fleet name"),
         ] {

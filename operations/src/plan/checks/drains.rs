@@ -262,7 +262,7 @@ mod tests {
         ] {
             let forecast = forecast(shortages);
             let fix = format!(
-                "`kubectl patch pdb web`, and undo this after the run. After that change, shop/web runs {cost}"
+                "`kubectl patch pdb web`, and revert this after the run. After that change, shop/web runs {cost}"
             );
             assert_eq!(*super::blocked(&forecast, &[])[0].fix, fix);
         }
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(slow_lines(&forecast), ["w1: budget shop/db needs 2 of its 3 pods"]);
         let expected = [
             "drain of w2, w4: cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
-             Fix: `kubectl patch pdb web`, and undo this after the run",
+             Fix: `kubectl patch pdb web`, and revert this after the run",
         ];
         assert_eq!(blocked(&forecast, &[]).iter().map(Reason::line).collect::<Vec<String>>(), expected);
     }
