@@ -756,7 +756,8 @@ fn modules_that_use_each_other_are_reported_with_their_cycle() {
             move the shared tasks into a third file
         books/b.kup:3:7 `s` K0403 `stage` is not allowed in a module
             a module has no title, stages or `on failure`; add steps with `at stage NAME`
-    "#]].assert_eq(&super::draw(&super::run(&files)));
+    "#]]
+    .assert_eq(&super::draw(&super::run(&files)));
 }
 
 #[test]
