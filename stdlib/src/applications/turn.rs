@@ -263,7 +263,7 @@ impl Watch {
             return Ok(());
         }
 
-        let budgets = match api::all::<PodDisruptionBudget>("list the disruption budgets", &self.kube).await {
+        let budgets = match api::all::<PodDisruptionBudget>("list PDBs", &self.kube).await {
             // Without the right, all workloads get the stricter rule.
             Err(failure) if failure.class == Class::Final => Vec::new(),
             budgets => budgets?,

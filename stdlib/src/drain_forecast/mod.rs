@@ -444,7 +444,7 @@ async fn read_with_new_nodes(
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
-        api::all::<PodDisruptionBudget>("list the disruption budgets", &kube),
+        api::all::<PodDisruptionBudget>("list PDBs", &kube),
         drain::pods::daemon_sets(&kube),
     )?;
 

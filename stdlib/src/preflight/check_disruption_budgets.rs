@@ -36,7 +36,7 @@ struct SinglePods {
 /// Implements `check disruption budgets`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
-    let mut budgets = api::all::<PodDisruptionBudget>("list the disruption budgets", &kube).await?;
+    let mut budgets = api::all::<PodDisruptionBudget>("list PDBs", &kube).await?;
     if budgets.is_empty() {
         return Ok("no PDBs".into());
     }

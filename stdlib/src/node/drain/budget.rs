@@ -30,7 +30,7 @@ pub(super) async fn causes(
     name: &str,
 ) -> Option<(Reason, Vec<String>)> {
     let budgets = Api::<PodDisruptionBudget>::namespaced(kube.clone(), namespace);
-    let budgets = api::list("list the disruption budgets", &budgets, ListParams::default()).await.or_log()?;
+    let budgets = api::list("list PDBs", &budgets, ListParams::default()).await.or_log()?;
     let budget = budgets.iter().find(|budget| api::name(&budget.metadata) == name)?;
     let selector = Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok()?;
     let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
