@@ -25,8 +25,8 @@ const PLACES: [&str; 8] = [
 /// The files whose versions are measured, generated, or defined there.
 const EXEMPT: [&str; 7] = [
     "docs/commands.md",
-    "docs/requirements.md",
     "docs/json.md",
+    "docs/measurements.md",
     "docs/run.svg",
     "docs/settings.md",
     "operations/src/options/sim.rs",
