@@ -72,7 +72,7 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
     let mut harm = harm_lines(saved.plan(), saved.summary());
     if !harm.is_empty() {
         harm.extend(run.last_measured().map(|when| format!("  last measured {when}")));
-        console.wrapped(&(harm.join("\n") + "\n"));
+        console.wrapped(&(console.style.relabel(&harm.join("\n")) + "\n"));
     }
     print_joined(console, saved);
     for line in node_lines(saved, run.alive)
@@ -101,7 +101,8 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
 fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_>>, next: &[String]) {
     let console = cli.console;
     let saved = run.saved;
-    let mut notes = remaining::lines(&cli.context, saved);
+    let mut notes: Vec<String> =
+        remaining::lines(&cli.context, saved).iter().map(|line| cli.console.style.relabel(line)).collect();
     if let Some(later) = later {
         notes.extend(later.lines());
     }

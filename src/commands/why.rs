@@ -48,7 +48,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         console.wrapped(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
     }
     for line in remaining::lines(&cli.context, &saved) {
-        console.wrapped(&line);
+        console.wrapped(&console.style.relabel(&line));
     }
     if console.style != Style::Human {
         for command in commands {

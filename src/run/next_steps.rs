@@ -178,7 +178,7 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
         cli.console.say(&line);
     }
     for line in remaining::lines(&cli.context, saved) {
-        cli.console.say(&format!("{YELLOW}{line}{RESET}"));
+        cli.console.say(&format!("{YELLOW}{}{RESET}", cli.console.style.relabel(&line)));
     }
     if let Some(text) = explanation(saved) {
         cli.console.say(text);

@@ -210,13 +210,13 @@ impl RunOutput {
 
         let spent = saved.time_spent(summary.end);
         if spent.has_waited() || self.start > 0 {
-            say(&format!("total time: {}", spent.text()));
+            say(&console.style.relabel(&format!("total time: {}", spent.text())));
         }
         if only_checks(saved.plan()) && console.style != Style::Human {
             say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }
         for line in harm_lines(saved.plan(), summary) {
-            say(&line);
+            say(&console.style.relabel(&line));
         }
         say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
 

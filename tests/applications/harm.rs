@@ -15,7 +15,7 @@ fn the_last_screen_the_status_and_the_report_have_the_figures() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(REBOOT_ALL).exits(0).says("dropped to 1 of 2 ready for ");
     kup.run("status")
-        .prints("availability:\n  API ")
+        .prints("harm:\n  API ")
         .prints(", during control_plane/cp1/reboot")
         .prints("shop/StatefulSet/db ");
     let harm = harm(&kup);
@@ -46,7 +46,7 @@ fn the_pods_that_are_missing_now_come_first() {
     let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());
     assert!(lowest < now && now < 24, "{web}");
     kup.run("status")
-        .prints("availability:\n  shop/Deployment/web")
+        .prints("harm:\n  shop/Deployment/web")
         .prints(&format!("still degraded: {now} of 24 ready for "));
 }
 

@@ -101,11 +101,11 @@ fn another_run_upgrades_only_the_worker_that_was_left_out_of_the_first_one() {
         leave_out("w2", &first, &store);
         assert_eq!(first.resume(&store, &ann(), resumed()).await, Outcome::Done);
         first.store_command(&store, &job);
-        let status = kup.run("status").exits(0).prints("excluded: w2; once repaired, ");
+        let status = kup.run("status").exits(0).prints("left out: w2; once repaired, ");
         status.prints("\nnext: kup run std/kubeadm-minor --set target=v1.34.2 --only w2\n");
 
         upgrade_only("w2", &first, &program, &store).await;
-        let status = kup.run(&format!("status {}", first.run)).exits(0).prints("excluded: w2");
+        let status = kup.run(&format!("status {}", first.run)).exits(0).prints("left out: w2");
         assert!(!status.stdout.contains("next: "), "the second run has included w2:\n{}", status.stdout);
     });
 }

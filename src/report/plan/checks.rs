@@ -40,13 +40,14 @@ impl PlanView<'_> {
             }
         }
 
+        let fix_label = if self.is_plain { "to do" } else { "fix" };
         for (at, warning) in warnings.iter().enumerate() {
             section.lines.extend(self.warning_lines(warning, depth));
             // Neighbours with the same advice share it.
             if !warning.fix.is_empty() && warnings.get(at + 1).is_none_or(|next| next.fix != warning.fix) {
                 section.lines.push(Line::Text(
                     "  ".to_string(),
-                    format!("{CYAN}fix{RESET}: {}", one_line(&warning.fix)),
+                    format!("{CYAN}{fix_label}{RESET}: {}", one_line(&warning.fix)),
                 ));
             }
         }

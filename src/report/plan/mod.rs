@@ -102,7 +102,8 @@ impl PlanView<'_> {
         lines.extend(plan.accepted.iter().map(accepted));
 
         if !inventory.excluded.is_empty() {
-            lines.push(format!("excluded: {}", inventory.excluded.join(", ")));
+            let label = if self.is_plain { "left out" } else { "excluded" };
+            lines.push(format!("{label}: {}", inventory.excluded.join(", ")));
         }
         if !inventory.only.is_empty() {
             lines.push(format!("only for {}", inventory.only.join(", ")));

@@ -241,7 +241,7 @@ impl PlanView<'_> {
         if !first.loses.is_empty() {
             head += &format!("; {}", first.loses);
         }
-        let mut section = Section::new("Rollback", "rollback", one_line(&head));
+        let mut section = Section::new("Rollback", "way back", one_line(&head));
 
         if depth < Depth::Details {
             if !later.iter().any(|phase| phase.command.is_some()) {

@@ -55,7 +55,7 @@ fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
     kup.run(&format!("plan {job}"))
         .exits(0)
         .prints("w1 was cordoned before the run and stays cordoned, so some pods will stay Pending: ")
-        .prints("\n    fix: `kubectl uncordon w1`\n");
+        .prints("\n    to do: `kubectl uncordon w1`\n");
     // The workloads have no other node, so the last step waits for them in vain.
     let ran = kup.run(&format!("run {job} --yes")).exits(3);
     ran.prints("w1 stays unschedulable until you run `kubectl uncordon w1`");
@@ -80,7 +80,7 @@ fn a_plan_says_when_the_run_pauses_because_a_drain_takes_too_long() {
         [[workload]]\nname = \"db\"\ngrace_period = \"20m\"\n";
     let kup = Kup::new().with("c.toml", shape);
     let plan = kup.run("plan std/workers-only --set target=v1.34.2 --sim c.toml").exits(0);
-    plan.prints("default/db: the run may pause, because its pods may take 20m to terminate, and the drain times out after 15m").prints("fix: add `--set drain_timeout=40m`");
+    plan.prints("default/db: the run may pause, because its pods may take 20m to terminate, and the drain times out after 15m").prints("to do: add `--set drain_timeout=40m`");
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
 
         verdict: ready with warnings
           - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last Kubernetes version that guarantees support for containerd 1.x
-            fix: add `--set container_runtime=auto`, which upgrades it during the same drain
+            to do: add `--set container_runtime=auto`, which upgrades it during the same drain
 
         impact:
           1 workload will be down for up to 3m: shop/billing
@@ -49,7 +49,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           stages: control_plane about 11m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 
-        rollback: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
+        way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
           until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback
           later, workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
           later, whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN

@@ -116,7 +116,7 @@ fn a_worker_that_is_left_out_is_reported_and_not_contacted() {
     let events = ran.json();
     assert!(events.iter().all(|e| e["node"] != "w2") && events.iter().any(|e| e["node"] == "w3"));
     assert!(ran.stdout.contains("3 nodes and the control plane run v1.34.2; excluded: w2"), "{}", ran.stdout);
-    kup.run("status").exits(0).prints("state: done").prints("\nexcluded: w2; once repaired, ");
+    kup.run("status").exits(0).prints("state: done").prints("\nleft out: w2; once repaired, ");
     kup.run(&format!("plan {job} --without cp1"))
         .exits(8)
         .says("cannot be excluded")

@@ -133,7 +133,7 @@ fn the_forecast_does_not_lower_a_budget_for_nodes_that_do_not_come_back() {
     let replaced = kup("run command \"./add-node.sh\" on=local\n").run("plan p.kup --sim c.toml").exits(0);
     let replaced = replaced.prints("kup assumes that your commands add");
     assert!(!replaced.stdout.contains("blocked"), "{}", replaced.stdout);
-    let removed = kup("").run("plan p.kup --sim c.toml").prints("fix: add nodes that can run these pods");
+    let removed = kup("").run("plan p.kup --sim c.toml").prints("to do: add nodes that can run these pods");
     for plan in [replaced.stdout, removed.stdout] {
         assert!(!plan.contains("kubectl patch") && !plan.contains("node is back"), "{plan}");
     }

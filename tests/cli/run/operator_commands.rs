@@ -244,7 +244,7 @@ fn a_run_can_continue_without_a_broken_worker() {
     let ran =
         ran.prints("w2 was excluded by tester@").prints("its disk is broken").says(" done, except w2: ");
     ran.says(&format!("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w2 --sim run:{name}\n"));
-    kup.run("status").exits(0).prints("\nexcluded: w2; once repaired, ").prints(" failed, excluded: ");
+    kup.run("status").exits(0).prints("\nleft out: w2; once repaired, ").prints(" failed, excluded: ");
     kup.run("status").exits(0).prints("  ! wait healthy cluster: DaemonSet kube-system/kube-proxy: ");
     kup.run("why w3").exits(0).prints("w3 is done");
 }
