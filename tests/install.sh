@@ -56,7 +56,7 @@ bash -euc '
   COMP_WORDS=(kup rollb) COMP_CWORD=1
   _kup kup rollb kup
   [ "${COMPREPLY[*]}" = rollback ]' bash "$work/local"
-grep -q 'Runs a playbook' "$work/local/share/man/man1/kup-run.1"
+grep -q 'Run a playbook' "$work/local/share/man/man1/kup-run.1"
 
 if command -v dpkg-deb > /dev/null; then
   echo "Debian package"

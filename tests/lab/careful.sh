@@ -57,7 +57,7 @@ stale() {
   boot=$(boot_id cp2)
   reboot_playbook "wait healthy control_plane { timeout 30s }" > "$OUT/wait.kup"
   run wait 3 "$OUT/wait.kup"
-  expect wait "the etcd of cp3 is not ready"
+  expect wait "etcd on cp3 is not ready"
   say "the API shows etcd-cp3 as: $(op kubectl -n kube-system get pod etcd-cp3 --no-headers 2>&1 || true)"
   kup abort 0 abort --yes --why "the test is over"
 
@@ -74,7 +74,7 @@ END
   : > "$OUT/law.log"
   run law 0 "$OUT/law.kup" &
   kup_pid=$!
-  await 120 "the law does not hold the drain" has_printed law "the etcd of cp3 is not ready (law"
+  await 120 "the law does not hold the drain" has_printed law "etcd on cp3 is not ready (safety rule"
   sleep 45
   same "the boot of cp2" "$(boot_id cp2)" "$boot"
   on cp3 mv /root/etcd.yaml "$MANIFEST"
@@ -90,13 +90,13 @@ rollback() {
   kup refused 8 rollback --yes
   expect refused "cannot reach cp3"
   kup unreachable 6 rollback --yes --unreachable cp3
-  expect unreachable "not reached, so not rolled back: cp3"
-  ! has_printed unreachable "half undone" || die "a node that kup has not reached is called half undone"
+  expect unreachable "unreachable, so not rolled back: cp3"
+  ! has_printed unreachable "partly undone" || die "a node that kup has not reached is called partly undone"
   same "the API servers" "$(api_versions)" "v$TO"
 
   cp "$SSH_CONFIG" "$OUT/ssh_config"
   kup back 0 rollback --yes
-  expect back "using the options of the run: --ssh-config"
+  expect back "using the run's options: --ssh-config"
   same "the API servers" "$(api_versions)" "v$FROM"
 }
 

@@ -50,7 +50,7 @@ fn kup_works_as_root_on_nodes_with_a_sudo_password() {
     };
     let plan = kup("plan");
     let said = String::from_utf8_lossy(&plan.stderr).into_owned();
-    assert!(plan.status.code() == Some(8) && said.contains("sudo asks for a password on cp1, w1"), "{said}");
+    assert!(plan.status.code() == Some(8) && said.contains("sudo requires a password on cp1, w1"), "{said}");
     let run = kup("run --yes --sudo-password env(SUDO)");
     assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
     for node in ["cp1", "w1"] {

@@ -226,7 +226,7 @@ fn refused(lab: &Lab) {
             continue;
         }
         assert_eq!(ran.status.code(), Some(7), "{said}");
-        return assert!(said.contains("holds"), "it says who holds the lock: {said}");
+        return assert!(said.contains("locked by `"), "it says who holds the lock: {said}");
     }
 }
 

@@ -222,7 +222,7 @@ fn refusing_many_unknown_hosts_takes_linear_time() {
             let hosts = hosts(n);
             let before = used();
             let refused = stdlib::inventory::read(&ports, Some(&hosts), &[]).await.unwrap_err().to_string();
-            assert_eq!(refused.matches("is not a node of the cluster").count(), n);
+            assert_eq!(refused.matches("is not a node in the cluster").count(), n);
             used() - before
         })
     });

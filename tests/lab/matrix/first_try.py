@@ -130,7 +130,7 @@ class Terminal:
 
 def answer_to(question: str, cluster) -> str | None:
     """Agrees to the upgrade and to the loss of the emptyDir, and to nothing optional, such as a newer containerd."""
-    if question.endswith("password for sudo on the nodes:"):
+    if question.endswith("sudo password for the nodes:"):
         return Path(cluster.vars["RUN"], "sudo-password").read_text().strip()
     if not question.endswith("[y/N]"):
         return None

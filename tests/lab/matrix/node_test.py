@@ -149,7 +149,7 @@ def refused(trial, problems: Problems) -> None:
     print(screen, flush=True)
     (cluster.folder / "refused.txt").write_text(screen)
     # The plan and the steps can have the same words, so only the text after the last step of the node counts.
-    problems.expect("not tested" in screen.rpartition("uncordon")[2], "refused: the last screen does not say what is not tested")
+    problems.expect("did not test" in screen.rpartition("uncordon")[2], "refused: the last screen does not say what is not tested")
     first = len(trial.events)
     trial.kup("show")
     problems.expect(texts_of_tests(trial.events[first:], "untested"), "refused: no event has `untested`")

@@ -92,7 +92,7 @@ def broken_failover(trial) -> None:
     trial.figures["pause"] = {"longest_api_gap": gap}
     assert code == PAUSED, f"the run ends with {code}, and does not pause"
     causes = json.dumps(trial.status()["causes"])
-    assert "failover" in causes, f"the pause does not name the failover: {causes}"
+    assert "did not fail over" in causes, f"the pause does not name the failover: {causes}"
     trial.pauses.append("the failover does not work")
     assert gap < 15, f"the API did not answer for {gap} s"
     assert api.values[-1][1], f"{node} does not have its address again"

@@ -52,7 +52,7 @@ def plain(bench: Bench) -> None:
     answer = ("--set", "emptydir=delete")
     said = bench.plan(*answer).ends_with(DONE)
     expect_text(said, "shop/cache", "the plan does not name the application that stops")
-    expect("does not know this resource" not in said, f"the rehearsal of the plan has stopped:\n{said}")
+    expect("cannot find this resource" not in said, f"the rehearsal of the plan has stopped:\n{said}")
     lines = bench.plan(*answer, "--json").ends_with(DONE).splitlines()
     plan = json.loads(next(line for line in lines if line.startswith("{")))
     expect(not bench.provider.requested, "a plan has started an upgrade")
@@ -84,7 +84,7 @@ def crash(bench: Bench) -> None:
         expect(len(bench.begun) == groups, f"kup has paused after {len(bench.begun)} groups, not {groups}:\n{said}")
         expect(bench.lacking() == ["db"], f"{bench.lacking()} lack pods at the pause")
         expect_text(last_screen(said), "shop/db", "the pause does not name the database")
-        for claim in ("Upgraded", "No application lacks pods"):
+        for claim in ("Upgraded", "All workloads are fully available"):
             expect(claim not in said, f"kup says `{claim}` while db lacks a pod:\n{said}")
 
         repaired.add(bench.begun[-1][0])

@@ -64,7 +64,7 @@ def main(kup: str, folder: str, address: str, token: str, pwsh: str) -> None:
     crash = worker.root / f"crashes-{NEW}"
     crash.touch()
     said = terminal.kup(*run).ends_with(PAUSED)
-    expect(f"the kubelet of {NAME} does not stay up: Paused" in said, f"kup does not name the cause:\n{said}")
+    expect(f"the kubelet on {NAME} is crash-looping: Paused" in said, f"kup does not name the cause:\n{said}")
     expect(worker.service() == f"Running {OLD}", f"after the undo, the service is {worker.service()}")
     expect(worker.file(f"{PROGRAMS}\\kubelet.kup.exe").read_bytes() == program("kubelet", NEW), "the undo has not moved the new kubelet")
     expect(worker.file(CONFIG).read_bytes() != OLD_CONFIG, "kubeadm has not written the configuration")
