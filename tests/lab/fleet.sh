@@ -145,7 +145,7 @@ is_taken_after() { # is_taken_after TIME: whether another kup has taken the lock
   taken=$(k get lease kup -n kube-system -o 'jsonpath={.spec.acquireTime}' 2> /dev/null) && [ -n "$taken" ] || return 1
   taken=$(date -d "$taken" +%s.%N); [ "${taken%.*}" -gt "${1%.*}" ]
 }
-is_blocked() { "$HERE/node.sh" shell "$1" grep -rqs 'no new steps will start' /var/log/pods; }
+is_blocked() { "$HERE/node.sh" shell "$1" grep -rqs 'no new steps will start until the journal' /var/log/pods; }
 
 begin() { # starts a Job that upgrades the lab
   local first=${WORKERS%% *} second=${WORKERS##* } c=$work/cluster
