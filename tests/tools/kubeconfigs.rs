@@ -558,7 +558,7 @@ impl Table {
         if !comes && (kubectl.3.status.success() || kup.3.status.success()) {
             wrong.push(format!("{name}: it is not refused"));
         }
-        if said(&kup.3).contains("a bug in kup") {
+        if ["a bug in kup", "internal error: "].iter().any(|sign| said(&kup.3).contains(sign)) {
             wrong.push(format!("{name}: {}", said(&kup.3)));
         }
         wrong
