@@ -344,7 +344,7 @@ impl Text {
             Event::NodeRollbackEnded { .. } => String::new(),
             Event::Stopping { by, why, .. } => {
                 let said = format!("requested by {}", said_by(by, why));
-                let title = format!("stopping once the running steps finish, {}", one_line(&said));
+                let title = format!("stopping once the running steps finish ({})", one_line(&said));
                 out.of_run(YELLOW, &title, "stopping", &said)
             }
             // At a terminal, the command prints the outcome itself.

@@ -345,7 +345,7 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
             if is_undo && failed.failure.hint.remedies().first() == Some(&Remedy::SKIP) {
                 return vec![
                     skip(saved, id, "edited later", "keep the later edit and skip this undo"),
-                    Proposal::new(retry, "undo anyway, losing the later edit"),
+                    Proposal::new(retry, "undo anyway, overwriting the later edit"),
                 ];
             }
             return vec![

@@ -211,7 +211,7 @@ impl PlanView<'_> {
             ("breakdown", times.parts().unwrap_or_default()),
         ];
         if let Some(asks) = plan.approval_count() {
-            rows.push(("approvals", format!("the run {asks} for approval and waits for it")));
+            rows.push(("approvals", format!("the run {asks}; it waits for each approval")));
         }
         if let Some(clock) = &times.in_windows {
             let at_worst = clock.ends_at_worst.as_deref().unwrap_or("unknown");

@@ -293,7 +293,7 @@ fn name_uncompared(baseline: &Facts, look: &mut Look) {
     for (group, subject) in GROUPS {
         match (baseline.contains_key(group), look.facts.contains_key(group)) {
             (false, true) => {
-                look.cannot_test(&format!("{subject} for regressions"), "the baseline does not include them")
+                look.cannot_test(&format!("{subject} for regressions"), "the baseline has no such data")
             }
             (true, false) if !is_explained(group) => look.cannot_test(subject, "kup can no longer read them"),
             _ => {}
