@@ -1,9 +1,9 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
 use dsl::program::Kind;
-use engine::plan::{Step, StepId};
+use engine::plan::StepId;
 use engine::problem::Failure;
-use engine::scheduler::{Scheduler, State, StepState};
+use engine::scheduler::{Scheduler, StepState};
 use indexmap::IndexMap;
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
@@ -40,7 +40,7 @@ impl FailureRows<'_> {
     /// Returns what is equal for the same failure on different nodes.
     pub(super) fn pattern(&self, step: StepId, failed: &FailedAttempt) -> String {
         let plan = self.scheduler.plan();
-        let how = how(plan.step(step), self.scheduler.state(), self.summary, step, failed);
+        let how = how(self.scheduler, self.summary, step, failed);
         let text = format!("{} {how}: {}", plan.step(step).short_text(), root_cause(&failed.failure));
         without_node(&text, plan.subject(step).unwrap_or_default())
     }
@@ -48,7 +48,7 @@ impl FailureRows<'_> {
     /// Returns the first row of a failure, with `more` after its text.
     pub(super) fn title(&self, step: StepId, failed: &FailedAttempt, more: &str) -> String {
         let plan = self.scheduler.plan();
-        let how = how(plan.step(step), self.scheduler.state(), self.summary, step, failed);
+        let how = how(self.scheduler, self.summary, step, failed);
         let room = self.rows.text_width().saturating_sub(how.len() + 1);
         let name = self.rows.layout.shorten(&one_line(&plan.step(step).short_text()), room);
 
@@ -170,14 +170,12 @@ pub(crate) fn root_cause(failure: &Failure) -> String {
 }
 
 /// Says what has become of a failed step.
-fn how(
-    what: &Step,
-    state: &State,
-    summary: &RunSummary,
-    step: StepId,
-    failed: &FailedAttempt,
-) -> &'static str {
-    match (failed.attempt, state.step(step).state) {
+fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &FailedAttempt) -> &'static str {
+    let what = scheduler.plan().step(step);
+    let node = scheduler.plan().subject(step);
+    let is_rolled_back = node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
+
+    match (failed.attempt, scheduler.state().step(step).state) {
         (Attempt::LastUndo, _) if what.is_wait() => "failed during rollback",
         (_, StepState::Undone | StepState::UndoFailed) if what.is_wait() => "failed",
         (Attempt::LastUndo, _) => "cannot be undone",
@@ -185,12 +183,13 @@ fn how(
         (_, StepState::UndoFailed) => "failed, not undone",
         (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
         (_, StepState::Skipped) => "failed, excluded",
+        _ if is_rolled_back => "failed, node rolled back",
         _ => "failed",
     }
 }
 
 fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &str) -> Vec<String> {
-    let how = how(saved.plan().step(step), saved.state(), saved.summary(), step, failed);
+    let how = how(saved.scheduler(), saved.summary(), step, failed);
     let name = one_line(&step_name(saved.plan(), step));
     let chain = cause::chain(&failed.failure);
     let last = format!("<- {}", root_cause(&failed.failure));
