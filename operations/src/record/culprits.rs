@@ -358,7 +358,12 @@ fn warning(saved: &RunRecord) -> Option<String> {
     let lost = &saved.summary().lost_servers;
     let first = lost.first()?;
     let names = lost.join(", ");
-    let verb = if lost.len() == 1 { "is" } else { "are" };
+    // An aborted run never learns of a repair or a replacement.
+    let (verb, then) = if saved.is_aborted() {
+        (if lost.len() == 1 { "was" } else { "were" }, "start a new run")
+    } else {
+        (if lost.len() == 1 { "is" } else { "are" }, "resume the run")
+    };
 
     let nodes = &saved.stored.inventory.nodes;
     let has_others = nodes.values().any(|node| is_server(node) && !lost.contains(&node.name));
@@ -375,5 +380,5 @@ fn warning(saved: &RunRecord) -> Option<String> {
         None => "if that is impossible, restore etcd (see `kup doc maintain`)".to_string(),
     };
     let them = if lost.len() == 1 { first } else { "them" };
-    Some(format!("{names} {verb} unreachable{danger}. Bring {them} back up and resume the run; {way_out}"))
+    Some(format!("{names} {verb} unreachable{danger}. Bring {them} back up and {then}; {way_out}"))
 }

@@ -83,6 +83,15 @@ fn a_lost_control_plane_node_always_gets_its_warning_and_its_way_out() {
 }
 
 #[test]
+fn the_warning_of_an_aborted_run_asks_for_a_new_run() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 3+1@v1.36.8 --yes --fault F16@cp2").exits(3);
+    kup.run("abort --why lost --yes")
+        .says("cp3 was unreachable")
+        .says("Bring cp3 back up and start a new run");
+}
+
+#[test]
 fn the_only_control_plane_node_cannot_be_replaced() {
     let kup = Kup::new();
     let ran = kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F56@cp1 --yes").exits(3);
