@@ -71,6 +71,12 @@ fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
 }
 
 #[test]
+fn a_single_node_is_not_asked_to_move_its_pods() {
+    let plan = Kup::new().run("plan v1.37 --sim 1+0@v1.36.8").exits(0);
+    assert!(!plan.prints("downtime is expected on a single-node cluster").stdout.contains("make room"));
+}
+
+#[test]
 fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
     let kup = Kup::new().with("2.toml", shape(1, 1, 3));
     let line = "kup upgrade v1.37 --sim 2.toml --set emptydir=delete";

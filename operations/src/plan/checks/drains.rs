@@ -122,6 +122,8 @@ pub(super) fn stopped_applications(planned: &Planned) -> Vec<Reason> {
     let forecast = &planned.drains;
     let fix = if forecast.replacement.is_some() {
         "add a PDB for each of them, or notify their owners"
+    } else if planned.session.inventory.nodes.len() == 1 && planned.session.inventory.excluded.is_empty() {
+        "downtime is expected on a single-node cluster, so notify their owners"
     } else {
         "make room for their pods on another node and keep `health=wait`, or notify their owners"
     };
