@@ -111,11 +111,16 @@ fn sections(markdown: &str) -> Vec<Section> {
     sections
 }
 
-/// Returns whether each term begins a word of a text. So `pdb` finds "PDBs", but `lane` does not find "plane".
+/// Returns whether each term begins a word of a text. So `pdb` finds "PDBs", but `lane` does not find "plane". A
+/// two-letter term must be a whole word, so that `HA` does not find "has".
 fn has_all(text: &str, terms: &[&str]) -> bool {
     let text = text.to_lowercase();
     let begins_word = |place: usize| !text[..place].ends_with(char::is_alphanumeric);
-    terms.iter().all(|term| text.match_indices(term).any(|(place, _)| begins_word(place)))
+    let ends_word = |place: usize| !text[place..].starts_with(char::is_alphanumeric);
+    let is_match = |(place, term): (usize, &str)| {
+        begins_word(place) && (term.len() > 2 || ends_word(place + term.len()))
+    };
+    terms.iter().all(|term| text.match_indices(term).any(is_match))
 }
 
 /// Returns the words around the first match of a term.
@@ -162,7 +167,7 @@ mod tests {
     #[test]
     fn all_terms_must_begin_words_in_one_paragraph_or_row() {
         assert_eq!(found("least MIN"), ["b / A PDB / min | the least"]);
-        for query in ["lane", "control more", "budget", " "] {
+        for query in ["lane", "co", "control more", "budget", " "] {
             assert_eq!(found(query), [] as [&str; 0], "{query}");
         }
     }
