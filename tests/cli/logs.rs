@@ -117,11 +117,12 @@ fn a_hook_that_stops_the_run_has_its_output() {
 #[test]
 fn a_kill_does_not_hide_a_running_command() {
     let kup = on_hosts(
-        r#"run command "until test -e HERE/go; do sleep 0.05; done" unless="false" { allow no-undo "it only waits" }"#,
+        r#"run command "true" { allow no-undo "it only advances the journal's clock" }
+           run command "until test -e HERE/go; do sleep 0.05; done" unless="false" { allow no-undo "it only waits" }"#,
     );
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let mut run = kup.begin(&format!("run p.kup --yes {OPTIONS}"));
-    wait_for(|| kup.run("logs").stdout.contains("[started]"));
+    wait_for(|| kup.run("logs").stdout.contains("done'  [started]"));
     run.kill().unwrap();
     run.wait().unwrap();
 
