@@ -314,7 +314,7 @@ fn active_steps(run: &Snapshot<'_>) -> Vec<(StepId, String)> {
             _ if !is_running || run.is_abandoned() => continue,
             (_, "") if run.alive => "in progress".to_string(),
             (_, "") => "was running; kup will get the result from the node on resume".to_string(),
-            (_, reason) => format!("waiting: {}", one_line(reason)),
+            (_, reason) => one_line(reason),
         };
         steps.push((id, how));
     }

@@ -44,7 +44,7 @@ fn a_run_without_a_terminal_pauses_at_each_approval_and_kup_approve_continues_it
     let plan = kup.run("plan --steps app.kup --sim 1+3@v1.33.4").exits(0);
     plan.prints("needs approval after the canaries: has the canary been well? then w2 is next")
         .prints("needs approval: tell everybody?")
-        .prints("waits for approvals: it asks 2 times");
+        .prints("excludes approvals: the run asks 2 times");
     let ran = kup.run(&format!("{RUN} --yes")).exits(3);
     let ran = ran.says("the playbook asks 2 times during the run, and `--yes` does not cover approvals");
     let ran = ran.prints("asks restart/each: has the canary been well?").says("next: kup approve 2");

@@ -12,7 +12,7 @@ use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 
 const PLAYBOOK: &str = "std/release";
-const PURPOSE: &str = "just return the nodes to service";
+const PURPOSE: &str = "clean up without upgrading";
 
 /// Returns the command, unless the run has changed nothing on its cluster. Only the cluster knows whether something is left.
 pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {

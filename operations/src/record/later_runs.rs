@@ -329,7 +329,7 @@ impl<'r> LaterRuns<'r> {
     fn abort(&self, later: &ChangingRun) -> Proposal {
         Proposal::new(
             Remedy::Abort { why: format!("superseded by run {}", one_line(&later.run)) },
-            "abort this run",
+            "abort the older run",
         )
     }
 

@@ -255,7 +255,7 @@ impl PlanView<'_> {
             "{}. The command below runs only the reviewed plan, and fails if the steps have changed or the \
              forecast has gotten worse. It tolerates two differences: an outage in the table may last up \
              to twice as long, because a pod can be evicted more than once, and a workload with several \
-             replicas may always be short by one pod or a quarter of its pods.",
+             replicas may always have one pod or 25% of its pods unavailable.",
             self.counts()
         ));
         page.code(&PlanView { args: &self.args.clone().with_exact_version(), ..*self }.run_command());

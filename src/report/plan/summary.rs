@@ -210,13 +210,13 @@ impl PlanView<'_> {
             }
             lines.extend(times.not_included());
         } else if times.range.is_none() && !times.unknown.is_empty() {
-            let text = format!("{}; not measured yet: ", section.head);
+            let text = format!("{}; no estimate for ", section.head);
             section.head = with_names(self.layout, LABEL_WIDTH, &text, &times.unknown, 1);
         }
 
         lines.extend(times.wait_for_windows());
         if let Some(asks) = self.planned.plan.approval_count() {
-            lines.push(format!("the run also waits for approvals: it {asks}"));
+            lines.push(format!("excludes approvals: the run {asks}"));
         }
         lines.extend(match depth {
             Depth::Summary => None,

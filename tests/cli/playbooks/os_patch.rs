@@ -61,7 +61,7 @@ fn workers_are_patched_and_rebooted_if_necessary_and_gpus_come_after_an_approval
         kup.run(&format!("plan --steps {line}"))
             .exits(0)
             .prints("needs approval before the first change: The other workers are patched")
-            .prints("it may ask once")
+            .prints("the run may ask once")
             .prints("\n0 to ");
         let first = kup.run(&format!("run {line} --yes --json")).exits(3);
         let first =
