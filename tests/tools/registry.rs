@@ -229,7 +229,10 @@ fn a_registry_needs_exactly_the_listed_images() {
             fs::rename(registry.tag_folder(image), &aside).unwrap();
             let plan = planned(&cluster, &ports, &program, JOB.given, &[], Path::new("/job")).await;
             let blockers: Vec<&str> = plan.blockers.iter().map(|(_, why)| why.message.as_str()).collect();
-            assert_eq!(blockers, [format!("image {}/k8s/{} not found", registry.host, short(image))]);
+            // An etcd patch has its own check.
+            let name = format!("image {}/k8s/{}", registry.host, short(image));
+            let expected = [format!("{name} not found"), format!("the {name} does not exist")];
+            assert!(expected.iter().any(|message| blockers == [message.as_str()]), "{blockers:?}");
             fs::rename(&aside, registry.tag_folder(image)).unwrap();
         }
 
