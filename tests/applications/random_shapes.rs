@@ -40,7 +40,7 @@ fn random_cluster(seed: u64) -> (String, String) {
     (shape, format!("{batch}--set {other}"))
 }
 
-/// The results for the figures in `benches/README.md`.
+/// The results for the forecast benchmark in `benches/README.md`.
 #[derive(Debug, Default)]
 struct Totals {
     /// The applications for which the forecast has one number.
