@@ -23,7 +23,7 @@ def current_runs() -> list[dict]:
 def timed_runs(runs: list[dict]) -> list[dict]:
     """Returns the upgrades by hand, and those with kup's defaults on the same kind of cluster."""
     commands = {run["command"].replace("by-hand", row) for run in runs if run["row"] == "by-hand" for row in METHODS}
-    return [run for run in runs if run["command"] in commands and "fault" not in run]
+    return [run for run in runs if run["command"] in commands and "fault" not in run and "note" not in run]
 
 
 def table(header: list[str], rows: list[list[str]]) -> list[str]:
@@ -58,16 +58,19 @@ def comparison(runs: list[dict]) -> list[str]:
     for run in runs:
         time = duration(run["seconds"]) if run["passed"] else outcome(run)
         longest = f"{run['longest_api_request']} s" if "longest_api_request" in run else "not measured"
-        rows.append([METHODS[run["row"]], time, share(run, "failed_api_requests", "api_requests"), longest])
+        failures = [share(run, "failed_requests", "requests"), share(run, "failed_api_requests", "api_requests")]
+        rows.append([METHODS[run["row"]], time, *failures, longest])
     commands = " and ".join(sorted({f"`{run['command']}`" for run in runs}))
     return [
         "## kup and a manual upgrade",
         "",
-        f"Each run upgrades a new cluster {setup(runs[0])}. The manual upgrade is a script with the commands from the Kubernetes "
-        "documentation, and no time for typing. kup's time includes its checks, downloads, etcd snapshot and node tests. "
-        f"Clients read and write through the API without retries. To repeat the runs, use {commands}.",
+        (
+            f"Each run upgrades a new cluster {setup(runs[0])}. The manual upgrade is a script with the commands from the Kubernetes "
+            "documentation, and no time for typing. kup's time includes its checks, downloads, etcd snapshot and node tests. "
+            f"Clients use a web service and the API without retries. To repeat the runs, use {commands}."
+        ),
         "",
-        *table(["upgrade", "total time", "failed API requests", "slowest API request"], rows),
+        *table(["upgrade", "total time", "failed web requests", "failed API requests", "slowest API request"], rows),
     ]
 
 
@@ -82,13 +85,17 @@ def faults(runs: list[dict]) -> list[str]:
     return [
         "## Upgrades with random faults",
         "",
-        f"Each run upgrades a new cluster {setup(runs[0])}. The seed selects a fault and its moment, and the fault lasts 45 seconds. "
-        "If kup pauses or is killed, the test waits for the fault to clear and runs `kup resume`. "
-        f"To repeat a run, use `CPS=cp1 matrix/run hop {versions} --fault SEED`.",
+        (
+            f"Each run upgrades a new cluster {setup(runs[0])}. The seed selects a fault and its moment, and the fault lasts 45 seconds. "
+            "If kup pauses or is killed, the test waits for the fault to clear and runs `kup resume`. "
+            f"To repeat a run, use `CPS=cp1 matrix/run hop {versions} --fault SEED`."
+        ),
         "",
         *table(["seed", "fault", "step", "upgrade", "failed web requests", "lost objects"], rows),
-        "A web request also fails if it takes more than two seconds. An object is lost if the API server acknowledged it during "
-        "the upgrade and no longer has it. These runs are too few to give a failure rate.",
+        (
+            "A web request also fails if it takes more than two seconds. An object is lost if the API server acknowledged it during "
+            "the upgrade and no longer has it. These runs are too few to give a failure rate."
+        ),
         "",
     ]
 
@@ -123,7 +130,11 @@ def headline(runs: list[dict]) -> list[str]:
         )
     if faulty:
         finished = sum(run["passed"] for run in faulty)
-        sentences.append(f"Of {len(faulty)} upgrades with a random fault, such as a power loss or a full disk, {finished} finished.")
+        resumed = sum(bool(run["pauses"]) for run in faulty if run["passed"])
+        sentences.append(
+            f"Of {len(faulty)} upgrades with a random fault, such as a power loss or a full disk, {finished} finished, "
+            f"{resumed} of them after `kup resume`."
+        )
     return [" ".join([*sentences, "[Measurements](docs/measurements.md) lists every run."]), ""]
 
 
