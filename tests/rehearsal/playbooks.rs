@@ -98,7 +98,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F41@win1", 0, FaultResult::Succeeds),
             ("F40@win1", 1, FaultResult::Succeeds),
-            ("F23@win1", 2, FaultResult::Pauses("keeps crashing")),
+            ("F23@win1", 2, FaultResult::Pauses("is crash-looping")),
         ],
     },
     Rehearsal {
@@ -240,7 +240,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F23@w1", 0, FaultResult::Pauses("was started with an unknown flag")),
             ("F40@cp1", 1, FaultResult::Succeeds),
-            ("F13@cp1", 2, FaultResult::Pauses("keeps crashing")),
+            ("F13@cp1", 2, FaultResult::Pauses("is crash-looping")),
         ],
     },
     Rehearsal {
@@ -278,7 +278,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F41@w1", 0, FaultResult::Succeeds),
             ("F40@w1", 1, FaultResult::Succeeds),
-            ("F44@gpu1", 2, FaultResult::Pauses("offers 0 of 4 GPUs")),
+            ("F44@gpu1", 2, FaultResult::Pauses("advertises 0 of 4 GPUs")),
         ],
     },
     Rehearsal {
@@ -368,7 +368,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F26@w1", 0, FaultResult::Pauses("allows 0 pods to be unavailable")),
             ("F56@w1", 1, FaultResult::Pauses("cannot reach w1")),
-            ("F44@gpu1", 2, FaultResult::Pauses("offers 0 of 4 GPUs")),
+            ("F44@gpu1", 2, FaultResult::Pauses("advertises 0 of 4 GPUs")),
         ],
     },
     Rehearsal {
@@ -418,7 +418,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F40@w1", 0, FaultResult::Succeeds),
             ("F23@w1", 1, FaultResult::Pauses("was started with an unknown flag")),
-            ("F44@gpu1", 2, FaultResult::Pauses("offers 0 of 4 GPUs")),
+            ("F44@gpu1", 2, FaultResult::Pauses("advertises 0 of 4 GPUs")),
         ],
     },
     Rehearsal {
