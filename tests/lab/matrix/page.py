@@ -124,7 +124,7 @@ def headline(runs: list[dict]) -> list[str]:
     sentences = []
     if by_hand and kup:
         sentences.append(
-            f"On a real cluster with {sum(map(int, passed[0]['nodes'].split('+')))} nodes, a whole upgrade took "
+            f"On a real cluster with {sum(map(int, passed[0]['nodes'].split('+')))} nodes, a whole upgrade averaged "
             f"{duration(statistics.mean(kup))} with kup, and {duration(statistics.mean(by_hand))} with a script of the "
             "documented kubeadm commands."
         )
