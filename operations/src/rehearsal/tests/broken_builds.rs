@@ -147,7 +147,7 @@ static BUILDS: [Broken; 22] = [
     Broken {
         name: "continues without a snapshot",
         flaws: &[("etcd snapshot", Flaw::Skips)],
-        finding: "snapshot-first: cp1",
+        finding: "snapshot-first: the API server on cp1",
         ..NONE
     },
     Broken {
