@@ -163,6 +163,7 @@ fn the_first_command_in_the_readme_upgrades_the_simulated_cluster_without_a_warn
     assert_eq!(commands[1], "tests/run.sh");
     let arguments = commands[0].strip_prefix("cargo run --release --locked -- ").expect("one command");
     let playbook = "playbooks/kubeadm-minor.kup";
+    assert!(arguments.starts_with(&format!("run {playbook} ")), "{arguments}");
     let kup = Kup::new().with(playbook, fs::read(repository().join(playbook)).unwrap());
 
     let ran = kup.run(arguments).exits(0).prints("w5 done uncordon");
