@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# tests/all.sh: the full check. It installs real tools, runs the linters, and then runs each test once, with every crash
-# point. A missing tool is a failure. It needs root on Debian or Ubuntu, Go, npm, and micromamba or conda.
+# tests/all.sh: the full check. It installs real tools, runs the linters, and then runs the tests, with a sample of crash
+# points. A missing tool is a failure. It needs root on Debian or Ubuntu, npm, and micromamba or conda.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # tests/get-tools.sh [PART]: installs the programs that the full check needs, unless they exist. With a PART, it installs only:
-#   conda    those from conda-forge, which include the linters and cargo-nextest, and need no root
-#   clouds   aws, gcloud and az, which only the long tier needs
-#   windows  PowerShell, which only the long tier needs
+#   conda     those from conda-forge, which include the linters and cargo-nextest, and need no root
+#   compiled  newer etcd releases, Prometheus and the OpenTelemetry Collector, which only the long tier needs
+#   clouds    aws, gcloud and az, which only the long tier needs
+#   windows   PowerShell, which only the long tier needs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
@@ -76,6 +77,14 @@ collector() {
 }
 
 case ${1:-} in
+  compiled)
+    # Debian has etcd 3.4. Later versions have other tools.
+    for version in 3.5.11 3.6.5; do tests/lab/go.sh etcd "$version" "$tools/etcd-$version"; done
+    # The Go module of Prometheus 3.9.1 has the version 0.309.1.
+    tests/lab/go.sh prometheus 0.309.1 "$tools/prometheus-3.9.1/prometheus"
+    once otelcol-0.165.0 "$(cat tests/lab/tools/otelcol/* | cksum)" collector
+    exit 0
+    ;;
   clouds)
     once aws-2 2.36.47 from_conda awscli=2.36.47
     once gcloud 588.0.0 from_conda google-cloud-sdk=588.0.0
@@ -94,11 +103,6 @@ once conda "${conda_packages[*]}" from_conda "${conda_packages[@]}"
 
 from_debian
 if [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null; then once zypper "$(cksum < /etc/os-release)" unpack_zypper; fi
-# Debian has etcd 3.4. Later versions have other tools.
-for version in 3.5.11 3.6.5; do tests/lab/go.sh etcd "$version" "$tools/etcd-$version"; done
-# The Go module of Prometheus 3.9.1 has the version 0.309.1.
-tests/lab/go.sh prometheus 0.309.1 "$tools/prometheus-3.9.1/prometheus"
-once otelcol-0.165.0 "$(cat tests/lab/tools/otelcol/* | cksum)" collector
 once vscode "$(cksum < editors/vscode/package-lock.json)" vscode_packager
 # The real `aws` connects to the simulated EKS. It also contains the model of the EKS API.
 once aws 1.46.3 from_pip awscli==1.46.3

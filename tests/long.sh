@@ -1,20 +1,21 @@
 #!/usr/bin/env bash
-# tests/long.sh [PART...]: the long tier, for the night and before a release. It needs what tests/all.sh needs.
+# tests/long.sh [PART...]: the long tier, for the night and before a release. It needs Go, and what tests/all.sh needs.
 #   advisories  asks the database of RustSec about the dependencies; it needs the network, but not root
 #   install     installs kup from its packages and from git, and checks the packages for users
-#   seeds       the random tests with many more seeds, and more crash points
+#   tests       all tests of tests/all.sh with every crash point and failed read, and those with compiled tools
+#   seeds       the random tests with many more seeds
 #   timing      the tests that measure time; nothing else should run on the machine
 #   clusters    the tests on a real API server, also with the commands of the clouds and with PowerShell, and on a real cluster
-# Without a PART, it runs all five.
+# Without a PART, it runs all six.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
 
-[ $# -gt 0 ] || set -- advisories install seeds timing clusters
+[ $# -gt 0 ] || set -- advisories install tests seeds timing clusters
 for part in "$@"; do
   case $part in
-    advisories | install | seeds | timing | clusters) ;;
-    *) echo "there is no part \`$part\`; the parts are advisories, install, seeds, timing and clusters" >&2; exit 2 ;;
+    advisories | install | tests | seeds | timing | clusters) ;;
+    *) echo "there is no part \`$part\`; the parts are advisories, install, tests, seeds, timing and clusters" >&2; exit 2 ;;
   esac
 done
 
@@ -24,14 +25,17 @@ for part in "$@"; do
   case $part in
     advisories) with_tools cargo-deny --locked check advisories ;;
     install) KUP_INSTALL_GIT=1 tests/install.sh ;;
+    tests)
+      tests/get-tools.sh compiled
+      KUP_TIER=long tests/run.sh
+      ;;
     seeds)
       KUP_TIER=full KUP_SEEDS=10000 KUP_FUZZ=100000 tests/run.sh random_runs random_plans no_input_causes
       KUP_TIER=full KUP_SEEDS=1000 tests/run.sh laws::random skips::random many_seeds
       KUP_TIER=full KUP_SEEDS=2000 tests/run.sh operator::
-      KUP_TIER=full KUP_ALL_POINTS=1 tests/run.sh recovery::crash
       KUP_TIER=full KUP_SEEDS=50000 tests/run.sh random_extension
       ;;
-    timing) KUP_TIER=long tests/run.sh ;;
+    timing) KUP_TIER=long tests/run.sh --ignored ;;
     clusters)
       tests/testbed/run.sh
       tests/testbed/churn.sh

@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
 # tests/run.sh [NAME...]: builds kup and runs its tests, or those whose names contain one of the NAMEs. It needs only Rust, a
-# C compiler and git, and installs nothing. It uses cargo-nextest if that is installed.
+# C compiler and git, and installs nothing. It uses cargo-nextest if that is installed. With `--ignored` first, it runs the
+# tests that measure time instead, one at a time.
 #   KUP_TIER=quick    the default: long tests try a sample of their cases, and a test is skipped if its tool is missing or
 #                     has an unknown version
-#   KUP_TIER=full     all cases and each version, and a missing tool is a failure
-#   KUP_TIER=long     only the tests that measure time, one after the other
+#   KUP_TIER=full     more cases, and a missing tool is a failure; the crash and read sweeps try every seventh point
+#   KUP_TIER=long     every point, and also the tests with compiled tools
+#   KUP_OFFSET=N      where the full tier's sweeps start (default: derived from the commit)
 #   KUP_CACHE=DIR     the folder for tools (default ~/.cache/kup)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,10 +14,15 @@ cd "$(dirname "$0")/.."
 
 export KUP_TIER=${KUP_TIER:-quick}
 case $KUP_TIER in
-  quick | full) ;;
-  long) threads=1; set -- --ignored "$@" ;;
+  quick | long) ;;
+  full)
+    commit=$(git rev-parse HEAD 2> /dev/null || echo 0)
+    export KUP_OFFSET=${KUP_OFFSET:-$((16#${commit:0:4}))}
+    say "sampling the sweeps with KUP_OFFSET=$KUP_OFFSET"
+    ;;
   *) echo "KUP_TIER must be quick, full or long, not \`$KUP_TIER\`" >&2; exit 2 ;;
 esac
+[ "${1:-}" != --ignored ] || threads=1
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [advisories, install, seeds, timing, clusters]
+        part: [advisories, install, tests, seeds, timing, clusters]
     runs-on: ubuntu-latest
     timeout-minutes: 360
     steps:

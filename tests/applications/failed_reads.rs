@@ -96,7 +96,7 @@ impl Scenario {
             });
         }
         let total = reads.len();
-        let reads = tier::sample(reads, 4);
+        let reads = tier::sweep(reads, 4);
         let of_api = reads.iter().filter(|(request, _)| request.starts_with("GET ")).count();
         println!("failing {} of {total} reads, {of_api} of them API requests", reads.len());
 
@@ -203,7 +203,7 @@ fn no_failed_read_silently_changes_a_plan() {
     let (expected_hash, expected) = expected.unwrap();
     assert!(!expected.is_blocked(), "{expected:?}");
 
-    let reads = tier::sample(reads, 12);
+    let reads = tier::sweep(reads, 12);
     println!("failing {} reads", reads.len());
     let mut wrong = Vec::new();
     for read in reads {

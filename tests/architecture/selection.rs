@@ -1,8 +1,8 @@
-//! Tests `tests/select.sh`, which chooses the tests for a change.
+//! Tests which tests run for a change (`tests/select.sh`), and which points of a sweep run in CI.
 
 use std::process::Command;
 
-use crate::support::{Kup, repository};
+use crate::support::{Kup, repository, tier};
 
 fn selected(paths: &str) -> String {
     let script = repository().join("tests/select.sh");
@@ -32,4 +32,18 @@ fn source_code_selects_the_users_of_its_crate_and_the_tests_with_its_name() {
 fn a_changed_test_selects_itself() {
     let filter = selected("tests/cli/why.rs tests/contract/mod.rs");
     assert!(filter.contains("(architecture::|cli::why::|contract::)"), "{filter}");
+}
+
+#[test]
+fn seven_successive_offsets_cover_a_whole_sweep() {
+    for count in [0, 1, 3, 4, 11, 28, 1100] {
+        let points = Vec::from_iter(0..count);
+        let mut tried = std::collections::BTreeSet::new();
+        for offset in 4711..4718 {
+            let sample = tier::strided(points.clone(), 4, offset);
+            assert!((count.min(4)..=count / 7 + 7).contains(&sample.len()), "{sample:?}");
+            tried.extend(sample);
+        }
+        assert_eq!(Vec::from_iter(tried), points);
+    }
 }

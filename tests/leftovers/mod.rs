@@ -148,8 +148,7 @@ fn changes_of(job: &Job, program: &Program) -> usize {
 fn after_a_kill_at_any_point_validate_names_the_leftovers_and_release_returns_them() {
     let upgrade = extended(UPGRADE.playbook);
     let release = extended(RELEASE.playbook);
-    let points: Vec<usize> =
-        (1..=changes_of(&UPGRADE, &upgrade)).step_by(if tier::is_quick() { 7 } else { 1 }).collect();
+    let points = tier::sweep(1..=changes_of(&UPGRADE, &upgrade), 12);
     let seen = std::sync::Mutex::new(std::collections::BTreeSet::new());
 
     let wrong = side_by_side(&points, |point| {
@@ -187,7 +186,7 @@ fn after_a_kill_at_any_point_validate_names_the_leftovers_and_release_returns_th
         &wrong[..wrong.len().min(12)]
     );
     let seen = Vec::from_iter(seen.into_inner().unwrap());
-    if !tier::is_quick() {
+    if tier::is_long() {
         assert_eq!(seen, ["balancer", "cordoned", "holds", "manifests", "marks", "notes", "surge", "taints"]);
     }
 }
@@ -195,8 +194,7 @@ fn after_a_kill_at_any_point_validate_names_the_leftovers_and_release_returns_th
 #[test]
 fn after_a_kill_at_any_point_a_new_upgrade_finishes_the_leftovers() {
     let upgrade = extended(UPGRADE.playbook);
-    let points: Vec<usize> =
-        (1..=changes_of(&UPGRADE, &upgrade)).step_by(if tier::is_quick() { 17 } else { 5 }).collect();
+    let points = tier::sweep((1..=changes_of(&UPGRADE, &upgrade)).step_by(5), 6);
     let wrong = side_by_side(&points, |point| {
         sim::runtime().block_on(async {
             let run = SimulatedRun::new(&UPGRADE, &upgrade).await;

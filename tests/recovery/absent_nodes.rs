@@ -66,7 +66,7 @@ fn a_node_that_is_away_for_some_minutes_does_not_pause_the_run() {
     }
 
     assert!(outages.len() > 20, "{outages:?}");
-    let outages = Vec::from_iter(outages.into_iter().step_by(if tier::is_quick() { 7 } else { 1 }));
+    let outages = tier::sweep(outages, 4);
 
     let paused = side_by_side(&outages, |(node, at, absence)| {
         Vec::from_iter(sim::runtime().block_on(pause(&program, node, *at, *absence)))

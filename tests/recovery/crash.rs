@@ -5,8 +5,8 @@
 //! other playbooks are only killed at some points. Afterwards, a second run must find nothing to do.
 //! Upgrades with a way back are also rolled back from such points.
 //!
-//! The main playbook is tested at all points, and with `KUP_ALL_POINTS` so are its variants with a load balancer. For the
-//! other playbooks, one point in `SPARSE` is tested. The quick tier tries only a few of these points.
+//! The long tier tests the main playbook and its variants with a load balancer at all points, and the other playbooks at
+//! one point in `SPARSE`. The other tiers sample these points.
 
 use std::path::Path;
 use std::time::Duration;
@@ -127,7 +127,7 @@ fn points(whole: &End) -> Vec<Point> {
 /// undisturbed one.
 #[track_caller]
 fn survives(job: &Job, program: &Program, whole: &End, step: usize, quick: usize) {
-    let points = tier::sample(points(whole).into_iter().step_by(step), quick);
+    let points = tier::sweep(points(whole).into_iter().step_by(step), quick);
     let wrong = side_by_side(&points, |point| {
         let difference = match std::panic::catch_unwind(|| killed(job, program, *point)) {
             Err(_) => Some("the run did not succeed".to_string()),
@@ -173,7 +173,7 @@ const KUBE_VIP: &str =
 
 /// Returns the distance between the points of these variants. They share most steps with the main playbook.
 fn variant_step() -> usize {
-    if std::env::var_os("KUP_ALL_POINTS").is_some() { 1 } else { 7 }
+    if tier::is_long() { 1 } else { 7 }
 }
 
 #[test]
@@ -324,15 +324,11 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
             (before, at(&is_first), at(&|event| matches!(event, Event::ApprovalAsked { .. })))
         });
         let is_smooth = job.given.contains(&LEAVE);
-        let most = if tier::is_quick() {
-            3
-        } else if is_smooth {
-            ends / variant_step()
-        } else {
-            25
-        };
-        let points: Vec<usize> =
-            (begins..=ends).rev().step_by((ends - begins).div_ceil(most).max(1)).collect();
+        let most = if is_smooth { ends / variant_step() } else { 25 };
+        let earlier = (begins..=ends).rev().step_by((ends - begins).div_ceil(most).max(1)).skip(1);
+        let mut points = tier::sweep(earlier, 2);
+        // Most users roll back at the approval, so every tier tries it.
+        points.push(ends);
         assert!(points.len() > 2, "{}: {points:?}", job.playbook);
         let wrong = side_by_side(&points, |written| {
             sim::runtime().block_on(async {

@@ -43,7 +43,7 @@ fn points(records: std::ops::Range<usize>, changes: std::ops::Range<usize>) -> V
         points.extend([true, false].map(|before_the_effects| Point::Record { written, before_the_effects }));
     }
     points.extend(changes.map(|change| Point::Change(change + 1)));
-    points.into_iter().step_by(if tier::is_quick() { 7 } else { 1 }).collect()
+    tier::sweep(points, 8)
 }
 
 #[test]

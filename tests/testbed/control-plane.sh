@@ -2,6 +2,7 @@
 # and stops them at the end. `controllers` has the controllers that a test needs besides those for drains.
 # The kubeconfig is "$dir/kubeconfig".
 # shellcheck shell=bash disable=SC2154
+tests/lab/go.sh etcd 3.6.5 "$cache/tools/etcd-3.6.5" server
 declare -A folders=([etcd]=etcd-3.6.5 [kube-apiserver]=conda/bin [kube-controller-manager]=conda/bin [kube-scheduler]=conda/bin)
 for name in "${!folders[@]}"; do
   [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"

@@ -175,9 +175,8 @@ impl Server {
     pub(super) fn start() -> Option<Server> {
         let apiserver = kubernetes("kube-apiserver")?;
         let kubectl = kubernetes("kubectl")?;
-        let etcd = tool::pinned("etcd-3.6.5/etcd")?;
-        // Its package has `ssh-keygen`, which prints no version.
-        if !tool::has(&["ssh"]) {
+        // The package of ssh has `ssh-keygen`, which prints no version.
+        if !tool::has(&["etcd", "ssh"]) {
             return None;
         }
         let folder = TempDir::new().expect("a folder");
@@ -192,7 +191,7 @@ impl Server {
         };
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let store = logged(
-            &etcd,
+            Path::new("etcd"),
             &[
                 format!("--data-dir={}", at("etcd")),
                 "--unsafe-no-fsync".into(),

@@ -11,7 +11,7 @@ use crate::support::{Kup, tool};
 
 #[test]
 fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
-    let Some(collector) = tool::pinned("otelcol-0.165.0/otelcol") else { return };
+    let Some(collector) = tool::compiled("otelcol-0.165.0/otelcol") else { return };
     let kup = Kup::new().with_main_job();
     let port = free_port();
     let received = kup.path("received.jsonl");

@@ -43,7 +43,7 @@ impl Tools {
             }
             return Some(Tools(PathBuf::new()));
         }
-        let etcdctl = tool::pinned(&format!("{place}/etcdctl"))?;
+        let etcdctl = tool::compiled(&format!("{place}/etcdctl"))?;
         Some(Tools(etcdctl.parent()?.into()))
     }
 

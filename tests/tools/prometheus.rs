@@ -19,7 +19,7 @@ fn run(text: &str) -> Option<Ran> {
 /// Starts a Prometheus that only monitors itself. It also accepts metrics, if its version can do this.
 fn start(kup: &Kup) -> Option<Server> {
     let port = free_port();
-    let mut command = Command::new(tool::pinned("prometheus-3.9.1/prometheus")?);
+    let mut command = Command::new(tool::compiled("prometheus-3.9.1/prometheus")?);
     command
         .arg(format!("--config.file={}", kup.path("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", kup.path("data").display()))

@@ -69,6 +69,16 @@ pub fn pinned(place: &str) -> Option<PathBuf> {
     found
 }
 
+/// Like [`pinned`], for a tool that takes minutes to compile. Only the long tier runs its tests.
+#[track_caller]
+pub fn compiled(place: &str) -> Option<PathBuf> {
+    if !tier::is_long() {
+        skip("a tool that tests/long.sh compiles");
+        return None;
+    }
+    pinned(place)
+}
+
 /// Returns whether the PATH has these programs in known versions. Otherwise skips the test. The full check tries each version.
 #[track_caller]
 pub fn has(names: &[&str]) -> bool {
