@@ -27,6 +27,10 @@ pub enum Notice<'a> {
     LastRunIsSimulated { real_run: &'a str, cluster: &'a str },
     /// No run was named. kup has opened a real one that has not ended, instead of this newer one.
     SimulatedRunIgnored { run: &'a str },
+    /// kup shows the run with the given ID, although the options name another cluster.
+    RunOnOtherCluster(&'a Error),
+    /// kup cannot tell whether the options name this cluster, to which the given run belongs.
+    ClusterUnverified { cluster: &'a str },
     /// No run was named. kup has opened the one before this damaged one.
     DamagedRunIgnored { run: &'a str },
     /// The search for the last real run has left out one that it cannot read.

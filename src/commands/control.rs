@@ -34,6 +34,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
         if only_awaits_approval || !saved.append_if_new(Input::Pause { cause, by, why })? {
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
+        cli.console.say(&saved.cluster_line());
         cli.console.say(&format!("run {} will start no new steps until you resume it", saved.id()));
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
@@ -78,6 +79,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
 
     saved.append(Input::Abort { by, why }, too_late)?;
     cluster_notes::close(&cli.context, &saved);
+    console.say(&saved.cluster_line());
     console.say(&format!("run {name} was aborted and cannot be resumed"));
     print_released_pods(cli, &saved);
     print_with_nodes(cli, &saved);
@@ -111,6 +113,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
         must_be_open(&saved, id)?;
     }
 
+    console.say(&saved.cluster_line());
     if saved.has_other_process() {
         send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
     } else {
@@ -150,6 +153,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     // This only takes back a `kup skip`, so the run does not continue.
     if is_new && !saved.has_other_process() {
         saved.append(Input::Retry { step: id, by, why }, "the step has already finished")?;
+        cli.console.say(&saved.cluster_line());
         cli.console.say(&text);
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
@@ -165,6 +169,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
 
 /// Sends requests to the process that works on a run, and then prints a text.
 pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit> {
+    cli.console.say(&run.cluster_line());
     send(run, requests)?;
     cli.console.say(text);
     Ok(Exit::Done)

@@ -14,7 +14,7 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         return Err(Error::usage("`kup report` writes HTML and does not support `--json`")
             .hint("use `kup show RUN --json` for all events"));
     }
-    let saved = RunRecord::open(&cli.context, run)?;
+    let saved = RunRecord::open_to_show(&cli.context, run)?;
     let run = Snapshot::new(&saved);
     let next = next_command::alternatives(&cli.context, &saved, run.alive);
     cli.console.text(&page(&run, &remaining::lines(&cli.context, &saved), &next, None));

@@ -66,6 +66,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
 
     changes.without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
+        console.say(&saved.cluster_line());
         print_unreported(console, &saved, &accepted);
         let Changes { settings, without, .. } = changes;
         send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;

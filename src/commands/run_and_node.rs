@@ -10,7 +10,7 @@ use crate::cli::Cli;
 
 /// Returns the run and the node that the words name. A single word can be either.
 pub(super) fn run_and_node<'w>(cli: &Cli, words: &'w [String]) -> Result<(RunRecord, Option<&'w str>)> {
-    let open = |run: Option<&str>| RunRecord::open(&cli.context, run);
+    let open = |run: Option<&str>| RunRecord::open_to_show(&cli.context, run);
     let word = match words {
         [] => return Ok((open(None)?, None)),
         [run, node, ..] => return Ok((open(Some(run.as_str()))?, Some(node.as_str()))),

@@ -12,7 +12,7 @@ use crate::style::Style;
 /// Prints the events of a run.
 pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let saved = RunRecord::open(&cli.context, run)?;
+    let saved = RunRecord::open_to_show(&cli.context, run)?;
     if console.style != Style::Json {
         let header = &saved.recorded.header;
         let begun = format!("started {} by {} on {}", header.started, header.user, header.host);

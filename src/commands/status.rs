@@ -32,7 +32,7 @@ const MOST_LINES: usize = 8;
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let mut saved = RunRecord::open(&cli.context, run)?;
+    let mut saved = RunRecord::open_to_show(&cli.context, run)?;
     cluster_notes::add_to(&cli.context, &mut saved);
     let later = if saved.is_over() { None } else { Some(LaterRuns::of(&cli.context, &saved)) };
     let run = Snapshot::new(&saved);

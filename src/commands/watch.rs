@@ -27,7 +27,7 @@ const KEY_LENGTH: usize = 20;
 /// Prints the events of a run until no process executes it.
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let mut saved = RunRecord::open(&cli.context, run)?;
+    let mut saved = RunRecord::open_to_show(&cli.context, run)?;
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
 
@@ -54,7 +54,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit> {
     let console = cli.console;
-    let saved = RunRecord::open(&cli.context, run)?;
+    let saved = RunRecord::open_to_show(&cli.context, run)?;
     let key = random_code(KEY_LENGTH)?;
     saved.must_be_here("watch")?;
 

@@ -32,7 +32,12 @@ impl Listener for Console {
             Notice::DamagedRunIgnored { run } => self.warn_always(&format!(
                 "the newer run {run} has an empty or damaged journal, so kup uses the previous run"
             )),
-            Notice::UnreadableRunIgnored(error) => self.warn_always(&error.message),
+            Notice::UnreadableRunIgnored(error) | Notice::RunOnOtherCluster(error) => {
+                self.warn_always(&error.message)
+            }
+            Notice::ClusterUnverified { cluster } => self.warn_always(&format!(
+                "the selected context is unreachable, so kup cannot verify that it is the run's cluster, {cluster}"
+            )),
             Notice::UnreadableRunKept { run } => {
                 self.say(&format!("{}: cannot be read, so it was kept", printable(run)))
             }

@@ -29,7 +29,7 @@ use crate::files::loader;
 use crate::files::paths::folder_of;
 use crate::library::access::needs_root;
 use crate::options::RunOptions;
-use crate::options::stored::StoredOptions;
+use crate::options::stored::{StoredOptions, save_authorities};
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::{Context, Error, Exit, Notice, Result};
@@ -156,7 +156,10 @@ impl Environment {
     /// Stores in the folder of a new run what another kup process needs to continue it.
     pub(crate) fn save(&self, cx: &Context, folder: &RunDir) -> Result<()> {
         match self {
-            Environment::Real { .. } => StoredOptions::new(&cx.global).save(folder),
+            Environment::Real { .. } => {
+                StoredOptions::new(&cx.global).save(folder);
+                save_authorities(folder, &cx.global);
+            }
             Environment::Simulated(simulation) => simulation.save(folder)?,
         }
         Ok(())

@@ -7,6 +7,7 @@ use runtime::real::{self, SshOptions};
 use stdlib::inventory::ChangedNode;
 
 use crate::environment::{Environment, unusable};
+use crate::record::cluster_identity;
 use crate::record::run_record::RunRecord;
 use crate::{Context, Error, Notice, Result};
 
@@ -22,19 +23,15 @@ pub fn check_cluster(cx: &Context, saved: &RunRecord) -> Result<()> {
 }
 
 /// Fails if the current kubeconfig selects another cluster than the one of the run, because the current
-/// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
+/// context may have changed. If the API server is down, the cluster may be unknown. This is allowed,
 /// because the run may be what brings the API server back.
 pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
-    let run = saved.id();
-    let reached = stdlib::inventory::cluster_id(ports).await;
-    if reached.is_none_or(|reached| reached == saved.stored.inventory.cluster) {
-        return Ok(());
+    let own = &saved.stored.inventory.cluster;
+    let mut reached = stdlib::inventory::cluster_id(ports).await;
+    if reached.is_none() && !own.is_empty() {
+        reached = cluster_identity::from_runs(cx);
     }
-    let status = cx.global.complete(&format!("kup status {run}"));
-    let message = format!("run {run} belongs to a different cluster than the current kubeconfig context");
-    Err(Error::environment(message).hint(format!(
-        "select its cluster with `--kubeconfig` or `--context`; `{status}` shows the original options"
-    )))
+    if reached.is_none_or(|reached| reached == *own) { Ok(()) } else { Err(saved.on_other_cluster()) }
 }
 
 /// Gives each node the address that the API has now, if `--ssh` has taken its old one from there. The ID of its machine must

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use runtime::journal::RunDir;
+use runtime::real::{self, Endpoint};
 use serde::{Deserialize, Serialize};
 
 use super::global::kubeconfig_from_environment;
@@ -22,6 +23,9 @@ const COMMAND_FILE: &str = "command.json";
 
 /// The file with the hash of the hosts file.
 const HOSTS_FILE: &str = "hosts-hash.json";
+
+/// The file with the hashes of the cluster's CA certificates.
+const AUTHORITIES_FILE: &str = "ca-hashes.json";
 
 /// The options of a run, as its folder has them.
 #[derive(Default, Serialize, Deserialize)]
@@ -58,6 +62,20 @@ impl StoredOptions {
     pub(crate) fn save(&self, folder: &RunDir) {
         save_for_proposals(folder, OPTIONS_FILE, self);
     }
+}
+
+/// Stores the CAs of a new run's cluster. During an API outage, they distinguish clusters that share an address.
+pub(crate) fn save_authorities(folder: &RunDir, global: &GlobalOptions) {
+    if let Ok(endpoint) = real::endpoint_of(&global.connection()) {
+        save_for_proposals(folder, AUTHORITIES_FILE, &endpoint.authorities);
+    }
+}
+
+/// Returns whether a run and an endpoint both have CAs, but none in common.
+pub(crate) fn has_other_authority(folder: &RunDir, endpoint: &Endpoint) -> bool {
+    let before: Vec<String> = folder.read_json(AUTHORITIES_FILE).unwrap_or_default();
+    let now = &endpoint.authorities;
+    !before.is_empty() && !now.is_empty() && !now.iter().any(|hash| before.contains(hash))
 }
 
 /// Stores the options that started a run.

@@ -38,7 +38,7 @@ impl ClusterName {
 
     /// Returns whether these options select the address of this cluster.
     pub(crate) fn is_selected_by(&self, options: &real::Connect) -> bool {
-        real::server_of(options).is_some_and(|server| Address(&server).without_login() == self.server)
+        real::endpoint_of(options).is_ok_and(|found| Address(&found.server).without_login() == self.server)
     }
 
     /// Returns only the name, for a reader who knows already whether the cluster is simulated.

@@ -1,5 +1,6 @@
 //! The place where a run is kept, and the process that works on it.
 
+pub(crate) mod cluster_identity;
 pub mod cluster_name;
 pub mod control_socket;
 pub mod culprits;
@@ -12,6 +13,7 @@ pub mod open_runs;
 pub mod place;
 pub mod proposal;
 pub mod run_record;
+mod selection;
 pub mod state;
 pub(crate) mod stored_playbook;
 pub mod summary;

@@ -183,6 +183,15 @@ impl RunDir {
         self.path.join(JOURNAL)
     }
 
+    /// Reads only the first line of the journal.
+    pub fn header(&self) -> Result<Header, JournalError> {
+        let path = self.journal();
+        let file = File::open(&path).map_err(JournalError::read(&path))?;
+        let mut line = String::new();
+        BufReader::new(file).read_line(&mut line).map_err(JournalError::read(&path))?;
+        Header::read(line.trim_end())
+    }
+
     /// Reads another file of the run.
     pub fn read_json<T: DeserializeOwned>(&self, file: &str) -> io::Result<T> {
         Ok(serde_json::from_slice(&fs::read(self.path.join(file))?)?)

@@ -12,7 +12,9 @@ use std::error::Error;
 use std::sync::Arc;
 
 pub use clock::SystemClock;
-pub use cluster::{Cluster, Connect, ConnectError, ToolAccess, connect, connect_inside, for_run, server_of};
+pub use cluster::{
+    Cluster, Connect, ConnectError, Endpoint, ToolAccess, connect, connect_inside, endpoint_of, for_run,
+};
 pub use local::Local;
 pub use secret_sources::LocalSecrets;
 pub use ssh::{Passwords, Ssh, SshOptions};

@@ -159,7 +159,13 @@ fn the_playbook_is_checked_before_kup_connects_to_the_cluster() {
 
 /// Starts an API server of a managed cluster with one worker. `id` identifies the cluster.
 pub(crate) fn api(id: &'static str) -> Web {
+    changing_api(move || Some(id))
+}
+
+/// Does the same with an ID that can change. Without one, the API is unavailable.
+pub(super) fn changing_api(id: impl Fn() -> Option<&'static str> + Send + 'static) -> Web {
     Web::answering(move |came| {
+        let Some(id) = id() else { return (503, String::new()) };
         let (method, path) = came.what.split_once(' ').unwrap();
         match (method, path.split('?').next().unwrap()) {
             (_, "/version") => (200, r#"{"major":"1","minor":"33","gitVersion":"v1.33.4","gitCommit":"","gitTreeState":"","buildDate":"","goVersion":"","compiler":"","platform":""}"#.to_string()),

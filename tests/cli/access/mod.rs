@@ -6,6 +6,7 @@ mod hosts;
 pub(super) mod kubeconfig;
 mod logins;
 mod run_access;
+mod run_selection;
 mod secrets;
 mod ssh_destination;
 mod sudo;

@@ -5,14 +5,13 @@ mod compare;
 mod new_run;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dsl::program::Kind;
 use engine::claim::Name;
 use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use engine::stop::{StopAction, StopCause};
-use runtime::failed_read::OrLog;
-use runtime::real::{self, SshOptions};
 
 pub use self::compare::compare;
 pub use self::new_run::{check_new_plan, kept_options};
@@ -22,8 +21,8 @@ use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
 use crate::options::stored::{StoredOptions, has_playbook_of};
 use crate::record::later_runs::{Direction, LaterRuns, counts, successor};
-use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
+use crate::record::{cluster_identity, open_runs};
 use crate::run::cluster_notes;
 use crate::run::decision::is_idle;
 
@@ -46,7 +45,7 @@ fn find_where(cx: &Context, args: &RunOptions, matches: impl Fn(&RunRecord) -> b
     runs.retain(|saved| saved.state().can_go_forward() && matches(saved));
 
     let asks_cluster = args.sim.is_none() && !args.no_cluster && !runs.is_empty();
-    let cluster = if asks_cluster { cluster_id(cx) } else { None };
+    let cluster = if asks_cluster { cluster_identity::from_api(cx, Duration::MAX) } else { None };
     runs.retain(|saved| is_on_cluster(cx, saved, args, cluster.as_deref()));
     for saved in &mut runs {
         cluster_notes::add_to(cx, saved);
@@ -88,18 +87,6 @@ fn unfinished(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     runs
 }
 
-/// Returns the ID of the cluster that the options select, if its API answers.
-fn cluster_id(cx: &Context) -> Option<String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    let id = runtime.block_on(async {
-        let cluster = real::connect(&cx.global.connection()).await.or_log()?;
-        stdlib::inventory::cluster_id(&real::ports(Some(cluster), SshOptions::default())).await
-    });
-    // A credential plugin can still be running.
-    runtime.shutdown_background();
-    id
-}
-
 /// Returns whether a run works on the machines of a command. `cluster` is the ID of their cluster, if it is known.
 fn is_on_cluster(cx: &Context, saved: &RunRecord, args: &RunOptions, cluster: Option<&str>) -> bool {
     let inventory = &saved.stored.inventory;
@@ -117,7 +104,7 @@ fn is_on_cluster(cx: &Context, saved: &RunRecord, args: &RunOptions, cluster: Op
                 && hosts.iter().any(|host| inventory.nodes.values().any(|node| node.ssh == host.ssh))
         }
         // The run itself may have stopped the API server.
-        None => !args.no_cluster && saved.cluster().is_selected_by(&cx.global.connection()),
+        None => !args.no_cluster && cluster_identity::from_runs(cx).is_some_and(|id| id == inventory.cluster),
     }
 }
 

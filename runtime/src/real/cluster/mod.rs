@@ -151,9 +151,26 @@ pub async fn connect(options: &Connect) -> Result<Cluster, ConnectError> {
     connect_to(Source::of(options)).await
 }
 
-/// Returns the address of the API that these options select, if they select one. This starts no login plugin.
-pub fn server_of(options: &Connect) -> Option<String> {
-    Source::of(options).read().ok().map(|target| target.server())
+/// What a kubeconfig says about a cluster.
+pub struct Endpoint {
+    /// The name of the context; empty in a pod.
+    pub context: String,
+    /// The address of the API.
+    pub server: String,
+    /// The SHA-256 of each trusted CA certificate.
+    pub authorities: Vec<String>,
+}
+
+/// Returns the endpoint that these options select. This starts no login plugin.
+pub fn endpoint_of(options: &Connect) -> Result<Endpoint, ConnectError> {
+    let target = Source::of(options).read()?;
+    let mut authorities = Vec::new();
+    for certificate in target.config.root_cert.iter().flatten() {
+        let mut hash = engine::hash::Sha256::default();
+        hash.update(certificate);
+        authorities.push(hash.hex());
+    }
+    Ok(Endpoint { server: target.server(), context: target.selected.context, authorities })
 }
 
 /// Creates a client for the cluster in which kup runs as a pod. It uses the service account of the pod, whatever

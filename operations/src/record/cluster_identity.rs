@@ -1,0 +1,85 @@
+//! Identifies the cluster that `--kubeconfig` and `--context` select. Its identity is the UID of `kube-system`: contexts get
+//! renamed, kubeadm gives them all the same name, and tunnels give several clusters the same address.
+
+use std::time::Duration;
+
+use runtime::address::Address;
+use runtime::failed_read::OrLog;
+use runtime::journal::{Header, RunDir};
+use runtime::real::{self, SshOptions};
+
+use crate::Context;
+use crate::options::stored::{StoredOptions, has_other_authority};
+use crate::record::run_record::SIMULATED;
+
+/// How long the API may delay a command such as `kup pause`.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// Returns the cluster's UID, even if its API is down.
+pub(super) fn identify(cx: &Context) -> Option<String> {
+    from_api(cx, PATIENCE).or_else(|| from_runs(cx))
+}
+
+/// Returns the cluster's UID, if its API responds in time.
+pub(crate) fn from_api(cx: &Context, patience: Duration) -> Option<String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let asked = async {
+        let cluster = real::connect(&cx.global.connection()).await.or_log()?;
+        stdlib::inventory::cluster_id(&real::ports(Some(cluster), SshOptions::default())).await
+    };
+    let id = runtime.block_on(async { tokio::time::timeout(patience, asked).await });
+    // A credential plugin can still be running.
+    runtime.shutdown_background();
+    id.ok().flatten()
+}
+
+/// Returns the UID that earlier runs found at the same address and with the same CA, unless they disagree.
+pub(crate) fn from_runs(cx: &Context) -> Option<String> {
+    let mut runs = real_runs(cx);
+    runs.retain(|(_, header)| !header.cluster.is_empty());
+
+    let Ok(endpoint) = real::endpoint_of(&cx.global.connection()) else {
+        // The kubeconfig is gone, or the context is in a file that only the run remembers.
+        runs.retain(|(folder, header)| has_given_options(cx, folder, header));
+        return only_cluster(&runs);
+    };
+
+    let server = Address(&endpoint.server).without_login();
+    runs.retain(|(folder, header)| header.server == server && !has_other_authority(folder, &endpoint));
+    if only_cluster(&runs).is_none() {
+        runs.retain(|(folder, header)| {
+            header.cluster_name == endpoint.context && has_given_options(cx, folder, header)
+        });
+    }
+    only_cluster(&runs)
+}
+
+fn only_cluster(runs: &[(RunDir, Header)]) -> Option<String> {
+    let (_, first) = runs.first()?;
+    runs.iter().all(|(_, header)| header.cluster == first.cluster).then(|| first.cluster.clone())
+}
+
+/// Returns whether a run has used the command's `--kubeconfig` and `--context`, as far as the command has them.
+pub(super) fn has_given_options(cx: &Context, folder: &RunDir, header: &Header) -> bool {
+    let given = &cx.global;
+    let stored = StoredOptions::read(folder).unwrap_or_default().global;
+    let has_file =
+        given.kubeconfig.is_none() || stored.kubeconfig == StoredOptions::new(given).global.kubeconfig;
+    let context = stored.context.as_ref().unwrap_or(&header.cluster_name);
+    has_file && given.context.as_ref().is_none_or(|name| name == context)
+}
+
+/// Returns the real runs with a readable header, oldest first.
+pub(super) fn real_runs(cx: &Context) -> Vec<(RunDir, Header)> {
+    let Ok(store) = cx.store() else { return Vec::new() };
+    let mut runs = Vec::new();
+    for run in store.begun().unwrap_or_default() {
+        if let Some(folder) = store.get(&run)
+            && let Ok(header) = folder.header()
+            && header.host != SIMULATED
+        {
+            runs.push((folder, header));
+        }
+    }
+    runs
+}

@@ -1,0 +1,321 @@
+//! Selects the run that a command acts on. Without an ID, this is the latest run on the cluster that `--context` or
+//! `--kubeconfig` names. If the command names no cluster, it is the latest run of all, but a change must be unambiguous.
+
+use std::path::PathBuf;
+
+use engine::event::Outcome;
+use runtime::journal::{Header, JournalError, RunDir, Store};
+use runtime::real::{self, Connect};
+
+use crate::options::GlobalOptions;
+use crate::options::sim::has_simulation;
+use crate::options::stored::load_run_options;
+use crate::record::cluster_identity::{has_given_options, identify, real_runs};
+use crate::record::later_runs::successor;
+use crate::record::open_runs;
+use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::{Context, Error, Notice, Result, one_line, shell_word};
+
+/// The machines that a run works on.
+#[derive(PartialEq)]
+enum Machines {
+    Simulated,
+    /// A cluster with this UID.
+    Cluster(String),
+    /// The hosts in this file, without a cluster.
+    Hosts(Option<PathBuf>),
+}
+
+impl Machines {
+    fn of(folder: &RunDir, header: &Header) -> Machines {
+        if header.host == SIMULATED {
+            Machines::Simulated
+        } else if header.cluster.is_empty() {
+            Machines::Hosts(load_run_options(folder).and_then(|args| args.hosts))
+        } else {
+            Machines::Cluster(header.cluster.clone())
+        }
+    }
+}
+
+impl RunRecord {
+    /// Opens a run for a read-only command. An ID wins over the named cluster, which may have been rebuilt since.
+    pub fn open_to_show(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
+        let saved = RunRecord::open(cx, run)?;
+        if run.is_some()
+            && let Err(error) = saved.must_be_on_named_cluster(cx)
+        {
+            cx.report(Notice::RunOnOtherCluster(&error));
+        }
+        Ok(saved)
+    }
+
+    /// Opens the latest run. If it is a simulation, opens the last real run instead, unless that one has ended.
+    pub(super) fn open_default(cx: &Context) -> Result<RunRecord> {
+        let last = RunRecord::open_last(cx)?;
+        let Some(real) = last.real_run_before(cx, &cx.store()?)? else { return Ok(last) };
+
+        if real.has_ended() {
+            let real_id = one_line(real.id());
+            cx.report(Notice::LastRunIsSimulated {
+                real_run: &real_id,
+                cluster: &real.cluster().to_string(),
+            });
+            return Ok(last);
+        }
+        cx.report(Notice::SimulatedRunIgnored { run: &one_line(last.id()) });
+        Ok(real)
+    }
+
+    /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
+    fn open_last(cx: &Context) -> Result<RunRecord> {
+        if cx.global.journal.is_some() {
+            return Err(Error::usage("`--journal` requires a run name").hint("pass the run's key"));
+        }
+
+        let store = cx.store()?;
+        let last = match (store.begun()?.is_empty(), store.last_without_header()?) {
+            (true, Some(damaged)) => damaged,
+            (true, None) => return Err(JournalError::NoRuns.into()),
+            (false, damaged) => {
+                if let Some(damaged) = damaged {
+                    cx.report(Notice::DamagedRunIgnored { run: &one_line(damaged.run()) });
+                }
+                if names_cluster(cx) { last_on_named_cluster(cx, &store)? } else { store.open(None)? }
+            }
+        };
+        RunRecord::load(cx, last)
+    }
+
+    /// Returns whether a proposed command can omit the ID. With runs on several clusters it cannot, because the latest run
+    /// or the current context may change before the user enters it.
+    pub(crate) fn is_last(&self, cx: &Context) -> bool {
+        let Ok(store) = cx.store() else { return false };
+        if cx.global.journal.is_some() || !store.open(None).is_ok_and(|last| last.run() == self.id()) {
+            return false;
+        }
+        if self.is_simulated() {
+            return !names_cluster(cx) && self.open_elsewhere(cx).is_empty();
+        }
+        let own = self.machines();
+        real_runs(cx).iter().all(|(folder, header)| Machines::of(folder, header) == own)
+    }
+
+    fn machines(&self) -> Machines {
+        Machines::of(&self.folder, &self.recorded.header)
+    }
+
+    /// Returns the latest open run of each other real cluster.
+    fn open_elsewhere(&self, cx: &Context) -> Vec<RunRecord> {
+        let mut seen = vec![self.machines()];
+        let mut found = Vec::new();
+        for other in open_runs::not_over(cx, None, Some(self.id())) {
+            if other.is_simulated() || seen.contains(&other.machines()) {
+                continue;
+            }
+            // A failed nightly job stops counting once the next one has started.
+            if other.is_alive() || (open_runs::is_open(cx, &other) && successor(cx, &other).is_none()) {
+                seen.push(other.machines());
+                found.push(other);
+            }
+        }
+        found
+    }
+
+    /// Returns the last real run, if this one is simulated.
+    fn real_run_before(&self, cx: &Context, store: &Store) -> Result<Option<RunRecord>> {
+        if !self.is_simulated() {
+            return Ok(None);
+        }
+        let folders = store.begun()?.into_iter().rev().filter_map(|run| store.get(&run));
+        for folder in folders.filter(|folder| !has_simulation(folder)) {
+            match RunRecord::load(cx, folder) {
+                Ok(saved) if saved.is_simulated() => {}
+                Ok(saved) => return Ok(Some(saved)),
+                Err(error) => cx.report(Notice::UnreadableRunIgnored(&error)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Opens a run for a command that changes it. Fails if the user could mean another cluster. `command` returns the command
+    /// for an ID.
+    pub(crate) fn open_to_change(
+        cx: &Context,
+        run: Option<&str>,
+        command: impl Fn(&str) -> String,
+    ) -> Result<RunRecord> {
+        if run.is_some() {
+            let saved = RunRecord::open(cx, run)?;
+            saved.must_be_on_named_cluster(cx)?;
+            return Ok(saved);
+        }
+
+        let last = RunRecord::open_last(cx)?;
+        let others = if names_cluster(cx) { Vec::new() } else { last.open_elsewhere(cx) };
+        if others.is_empty() {
+            return Ok(last);
+        }
+
+        let mut error =
+            Error::usage("this command could apply to several clusters; pass `--context` or a run ID");
+        for saved in others.iter().chain([&last]) {
+            let command = saved.options.complete(&command(saved.id()));
+            let state = if saved.has_ended() { ", whose run has finished" } else { "" };
+            error = error.hint(format!("for {}{state}: `{command}`", saved.cluster()));
+        }
+        Err(error)
+    }
+
+    /// Fails if the command names a cluster, and the run belongs to another one.
+    fn must_be_on_named_cluster(&self, cx: &Context) -> Result<()> {
+        let Machines::Cluster(own) = self.machines() else { return Ok(()) };
+        if !names_cluster(cx) || self.is_in_other_context(cx) {
+            return Ok(());
+        }
+        match identify(cx) {
+            Some(named) if named != own => return Err(self.on_other_cluster()),
+            Some(_) => {}
+            // This can be another address of the same cluster, and the run may be what restores its API.
+            None => cx.report(Notice::ClusterUnverified { cluster: &self.cluster().to_string() }),
+        }
+        Ok(())
+    }
+
+    /// Returns whether the command names only a kubeconfig, which has the run's context besides its current one.
+    fn is_in_other_context(&self, cx: &Context) -> bool {
+        let cluster = self.cluster();
+        let current = cx.global.connection();
+        let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
+        current.context.is_none() && cluster.is_selected_by(&own) && !cluster.is_selected_by(&current)
+    }
+
+    /// Returns the error for a command whose options select another cluster than that of the run.
+    pub(crate) fn on_other_cluster(&self) -> Error {
+        let message = format!(
+            "run {} belongs to a different cluster than the selected kubeconfig context: it started on {}",
+            self.id(),
+            self.cluster()
+        );
+        Error::environment(message).hint(format!(
+            "select its cluster with `--kubeconfig` or `--context`; `{}` shows the original options",
+            self.command("status")
+        ))
+    }
+
+    /// Opens a run to continue or change it. Without an ID, opens only the last one, as `kup status` does: an earlier one may wait
+    /// for a person, or the user may have forgotten it. To name the command for it, this needs the words of the command before
+    /// the ID, and its options.
+    pub fn open_unfinished(
+        cx: &Context,
+        run: Option<&str>,
+        words: &str,
+        options: &[(&str, &str)],
+    ) -> Result<RunRecord> {
+        let options = options.iter().filter(|(_, value)| !value.is_empty());
+        let options: String =
+            options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
+        let command = |run: &str| format!("kup {words} {run}{options}");
+        let last = RunRecord::open_to_change(cx, run, command)?;
+
+        if run.is_some() || !last.has_ended() {
+            return Ok(last);
+        }
+
+        // The last run has ended. Name an earlier one that has not.
+        let name = last.id();
+        for run in cx.store()?.begun()?.iter().rev().filter(|run| *run != name) {
+            // An unreadable run is an error and is not skipped, because it may be the run that the user means.
+            let earlier = RunRecord::open(cx, Some(run))?;
+            let is_meant = !names_cluster(cx) || earlier.machines() == last.machines();
+            if is_meant && open_runs::is_open(cx, &earlier) {
+                let command = earlier.options.complete(&command(run));
+                return Err(Error::usage(format!("the latest run has already finished: {name}"))
+                    .hint(format!("for an earlier run, pass its ID: `{command}`")));
+            }
+        }
+
+        // The command reports why it refuses this run.
+        if last.is_aborted() {
+            return Ok(last);
+        }
+        Err(Error::usage("there is no run to continue")
+            .hint(format!("the latest run has finished; see `kup status {name}`")))
+    }
+
+    /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
+    /// because it may be an upgrade that works.
+    pub fn open_for_rollback(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
+        let saved = RunRecord::open_to_change(cx, run, |run| format!("kup rollback {run}"))?;
+        let scheduler = saved.scheduler();
+        let has_nothing = match saved.outcome() {
+            _ if run.is_some() => false,
+            Some(Outcome::Compensated) => true,
+            // If there is an earlier run, the user may mean that one.
+            Some(Outcome::Done) => {
+                cx.store()?.begun()?.len() > 1
+                    && scheduler.point_of_no_return().is_none()
+                    && !saved.plan().ids().any(|id| scheduler.can_undo(id))
+            }
+            // `kup status` proposes to roll back such a run. The rollback ends it, even if no step has to be undone.
+            Some(Outcome::Failed | Outcome::Paused) | None => false,
+        };
+        if has_nothing {
+            let last = saved.id();
+            let runs = cx.global.complete("kup runs");
+            return Err(Error::usage(format!("the latest run has nothing to roll back: {last}"))
+                .hint(format!("to roll back an earlier run, pass its ID; list runs with `{runs}`")));
+        }
+        Ok(saved)
+    }
+}
+
+/// Returns whether the options name the run's cluster. With `--journal`, they can name the cluster with the Secrets instead.
+fn names_cluster(cx: &Context) -> bool {
+    let GlobalOptions { kubeconfig, context, journal, .. } = &cx.global;
+    // A shell alias can add `--kubeconfig` to the commands of a user who only simulates.
+    journal.is_none() && (context.is_some() || (kubeconfig.is_some() && !real_runs(cx).is_empty()))
+}
+
+fn last_on_named_cluster(cx: &Context, store: &Store) -> Result<RunDir> {
+    let named = identify(cx);
+    let is_candidate = |folder: &RunDir| {
+        // An unreadable run may be the one that the user means, so its error must be shown.
+        let Ok(header) = folder.header() else { return !has_simulation(folder) };
+        match Machines::of(folder, &header) {
+            Machines::Simulated => false,
+            Machines::Cluster(id) => Some(id) == named,
+            Machines::Hosts(_) => has_given_options(cx, folder, &header),
+        }
+    };
+
+    let Some(last) = store.begun()?.iter().filter_map(|run| store.get(run)).rfind(is_candidate) else {
+        return Err(no_run(cx, named.is_some()));
+    };
+    match store.must_have_order(last.run()) {
+        // A fleet starts runs on several clusters in the same second.
+        Err(JournalError::NoOrder { runs })
+            if runs.iter().filter_map(|run| store.get(run)).filter(is_candidate).count() == 1 => {}
+        order => order?,
+    }
+    Ok(last)
+}
+
+/// Explains why no run matches the named cluster.
+fn no_run(cx: &Context, is_identified: bool) -> Error {
+    let message = match real::endpoint_of(&cx.global.connection()) {
+        Err(error) => error.hinted().message,
+        Ok(found) if is_identified => format!(
+            "no runs for context `{}`: each run on this machine belongs to a different cluster",
+            one_line(&found.context)
+        ),
+        Ok(found) => format!(
+            "cannot tell which run belongs to context `{}`, because its API server is unreachable",
+            one_line(&found.context)
+        ),
+    };
+    Error::environment(message).hint(format!(
+        "find the run with `{}`, then pass its ID, or select its cluster with `--kubeconfig` or `--context`",
+        cx.global.complete("kup runs")
+    ))
+}
