@@ -14,7 +14,7 @@ use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::decision::Changes;
 use operations::run::key::RunKey;
 use operations::run::launch::{self, Claim};
-use operations::run::open_run::{self, abort_command};
+use operations::run::open_run::{self, abort_command, cost_of_starting_over};
 use operations::run::stay;
 use operations::wording::{count, first_of};
 use operations::{Exit, Result, one_line};
@@ -46,7 +46,7 @@ pub(super) fn choose(
         keep_options(cli, &original, request)?;
     }
     if let Some((saved, why)) = newest {
-        cli.console.warn(&format!(
+        cli.console.warn_always(&format!(
             "run {} ({}) is still open, and this command does not continue it: {why}. Only that run can undo its changes. \
              Continue it with `{}`, or abort it with `{}`",
             saved.id(),
@@ -77,6 +77,8 @@ fn compare(
         "`--fault` and `--answer` apply only to a new run"
     } else if LaterRuns::of(&cli.context, saved).must_allow(Direction::Forward(&changes.without)).is_err() {
         "a later run has superseded it"
+    } else if cost_of_starting_over(saved).is_none() {
+        "its results may be outdated, and it has not drained or restarted anything"
     } else {
         return Ok(changes);
     };
@@ -86,7 +88,7 @@ fn compare(
 /// Adds the options of an open run that a request omits.
 pub(super) fn keep_options(cli: &Cli, saved: &RunRecord, request: &mut RunRequest) -> Result<()> {
     if let Some(args) = open_run::kept_options(saved, request) {
-        cli.console.note(&one_line(&format!(
+        cli.console.note_always(&one_line(&format!(
             "reusing omitted options from run {}: `{}`",
             saved.id(),
             args.words("run")
@@ -154,12 +156,7 @@ pub(super) fn continue_run(
         return Ok(Exit::Paused);
     }
 
-    if key.is_none() {
-        let abort = abort_command(&saved);
-        console.note(&one_line(&format!(
-            "run {run} is still open, so kup will continue it; to start over instead, first run `{abort}`"
-        )));
-    }
+    announce_resume(cli, &saved, key.is_some());
     if !asks_early {
         confirm(cli, &saved, &changes, command.yes)?;
     }
@@ -184,6 +181,20 @@ pub(super) fn continue_run(
     Ok(exit)
 }
 
+/// Says that this command does not do all the work anew. A cron job's log needs this even with `--quiet`.
+fn announce_resume(cli: &Cli, saved: &RunRecord, has_key: bool) {
+    let why = match cost_of_starting_over(saved) {
+        Some(cost) if !has_key => {
+            format!("Starting over would {cost}; to do so anyway, first run `{}`", abort_command(saved))
+        }
+        _ => "To start over, use a new `--key`".to_string(),
+    };
+    cli.console.note_always(&one_line(&format!(
+        "run {} is still open, so kup will continue it without repeating its finished steps. {why}",
+        saved.id()
+    )));
+}
+
 fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
     check_cluster(&cli.context, saved)?;
     let how = match exit {
@@ -191,7 +202,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
         Exit::Done => "done",
         exit => exit.meaning(),
     };
-    cli.console.say(&format!("run {} has already finished: {how}", saved.id()));
+    cli.console.alarm(&format!("run {} has already finished: {how}", saved.id()));
     print_exceptions(cli.console, saved);
     print_next_commands(cli, saved);
     Ok(exit)
@@ -199,7 +210,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
 
 fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
     let why = one_line(saved.summary().pause().unwrap_or("requested by a user"));
-    cli.console.say(&format!("run {} is paused: {why}", saved.id()));
+    cli.console.alarm(&format!("run {} is paused: {why}", saved.id()));
     if !changes.is_empty() {
         cli.console.warn_always("the new `--set` or `--without` was not applied; pass it to `kup resume`");
     }

@@ -169,6 +169,11 @@ impl Console {
         self.say(&self.labeled(YELLOW, "note", text));
     }
 
+    /// Prints a note, even if `--quiet` is set.
+    pub(crate) fn note_always(&self, text: &str) {
+        Console { quiet: false, ..*self }.note(text);
+    }
+
     /// Returns a message after its label. On a terminal, it wraps.
     fn labeled(&self, color: &str, label: &str, text: &str) -> String {
         self.fitted(&format!("{color}{label}{RESET}: {text}"))

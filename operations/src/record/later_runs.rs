@@ -430,7 +430,7 @@ pub(crate) fn counts(step: &Step) -> bool {
 }
 
 /// Returns whether a step has begun its work, and was not undone.
-fn has_changed(saved: &RunRecord, id: StepId) -> bool {
+pub(crate) fn has_changed(saved: &RunRecord, id: StepId) -> bool {
     let record = saved.state().step(id);
     record.undo_state.is_some() && record.state != StepState::Undone
 }

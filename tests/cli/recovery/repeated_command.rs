@@ -400,20 +400,72 @@ fn checks_and_backups_always_start_anew() {
     }
 }
 
+/// Starts a custom backup whose upload fails, and repairs the cause. `first` is a step before the dump.
+fn failed_backup(first: &str, options: &str) -> OpenRun {
+    let playbook = format!(
+        r#"playbook "Backup"
+stage dump {{ each node in workers {{
+  {first}
+  run command "echo dump" {{ undo {{ run command "echo remove" }} }}
+}} }}
+stage upload {{ each node in control_plane {{ read command "test -e /tmp/ready" {{ retry 0 }} }} }}
+"#
+    );
+    let kup = Kup::new().with("shape.toml", SHAPE).with("app.kup", playbook);
+    kup.run(&format!("{RUN} --sim shape.toml --yes {options}")).exits(3);
+    let open = OpenRun { run: run_id(&kup), kup };
+    open.repair("cp1");
+    open
+}
+
+#[test]
+fn a_nightly_job_does_all_its_work_again() {
+    for (first, options) in [("", ""), (r#"write file "/etc/dump.conf" text="1""#, "--without w3")] {
+        let open = failed_backup(first, options);
+        open.repeat(RUN, &format!("{options} --quiet")).exits(0).says("its results may be outdated");
+        open.enter("show").prints("w1 done run command \"echo dump\"");
+        open.enter("status RUN").prints("state: paused");
+
+        let third = open.repeat(RUN, &format!("{options} --quiet")).exits(0);
+        assert!(!third.stderr.contains("still open"), "{}", third.stderr);
+    }
+}
+
+#[test]
+fn a_quiet_job_says_why_it_resumes() {
+    for disruption in ["drain\n reboot always=true\n uncordon", "restart service \"kubelet\""] {
+        let open = failed_backup(disruption, "");
+        open.repeat(RUN, "--quiet").exits(0).says("would repeat a disruption");
+    }
+
+    let open = failed_backup("", "");
+    open.enter("skip upload/cp1/read-command RUN --why done").exits(0);
+    open.repeat(RUN, "--quiet").exits(0).says("another decision");
+
+    let open = failed_backup("", "");
+    open.enter("pause RUN --why incident").exits(0);
+    open.repeat(RUN, "--quiet").exits(3).says("incident");
+
+    let open = failed_backup("", "--key dev-1");
+    open.enter(&format!("{KEYED} --quiet")).exits(0).says("use a new `--key`");
+    open.enter(&format!("{KEYED} --quiet")).exits(0).says("has already finished");
+}
+
 #[test]
 fn a_run_on_plain_hosts_continues_unless_the_hosts_file_has_changed() {
-    let playbook =
-        "playbook \"Wait\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" } }\n";
+    let playbook = "playbook \"Wait\"\nstage s {\n approve \"now?\"\n each node in nodes { run command \"test -f HERE/ready\" } }\n";
     let kup = with_playbook(Kup::new(), "app.kup", playbook);
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
     let both = fs::read_to_string(kup.path("hosts.toml")).unwrap();
     let kup = kup.with("hosts.toml", "[[host]]\nname = \"a\"\n");
     let command = format!("{RUN} --yes {OPTIONS}");
     kup.run(&command).exits(3);
+    kup.run(&format!("approve {}", run_id(&kup))).exits(3);
     kup.run(&command).exits(3).says("so kup will continue it");
 
     let kup = kup.with("hosts.toml", both).with("ready", "");
-    kup.run(&command).exits(0).prints("b done run command");
+    let anew = id(&kup.run(&command).exits(3));
+    kup.run(&format!("approve {anew}")).exits(0).prints("b done run command");
     assert_eq!(runs(&kup), 2);
 }
 

@@ -121,7 +121,7 @@ fn a_repeated_command_without_a_key_does_not_end_the_pause_of_a_person() {
 }
 
 #[test]
-fn a_repeated_command_without_a_key_continues_after_a_signal() {
+fn a_repeated_command_without_a_key_starts_over_after_a_signal() {
     let (kup, _api) = cluster(WAITS);
     let child = begin(&kup, WITHOUT_KEY);
     wait_for_event(&kup, "work_began");
@@ -129,7 +129,7 @@ fn a_repeated_command_without_a_key_continues_after_a_signal() {
     kup.ended(child).exits(3);
     go(&kup);
 
-    kup.run(WITHOUT_KEY).exits(0).says("so kup will continue it");
+    kup.run(WITHOUT_KEY).exits(0).says("this command does not continue it");
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! A repeated command continues the open run of its playbook, because only that run can undo its changes and
-//! knows the decisions of its users. A command that differs starts a new run, unless that would override such a decision.
+//! A repeated command continues the open run of its playbook if starting over would lose a decision or repeat a disruption.
+//! A command that differs starts a new run, unless that would override such a decision.
 
+mod at_stake;
 mod compare;
 mod new_run;
 
@@ -13,6 +14,7 @@ use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use engine::stop::{StopAction, StopCause};
 
+pub use self::at_stake::cost_of_starting_over;
 pub use self::compare::compare;
 pub use self::new_run::{check_new_plan, kept_options};
 use crate::Context;
