@@ -29,8 +29,9 @@ pub(crate) fn describe(session: &Session, command: &Command) -> (String, String)
             if let Some(name) = option.strip_prefix("--unit=") {
                 unit = cleaned(session, name);
             }
-            let variable =
-                option.strip_prefix("--setenv=").filter(|set| !matches!(*set, "HOME=/root" | "LC_ALL=C"));
+            let variable = option
+                .strip_prefix("--setenv=")
+                .filter(|set| !matches!(*set, "HOME=/root" | "LC_ALL=C" | "LANGUAGE="));
             variables.extend(variable.map(str::to_string));
         }
         words.iter_mut().for_each(|word| *word = word.replace("$$", "$"));

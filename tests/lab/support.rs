@@ -47,7 +47,13 @@ impl Lab {
 
     /// Runs a command line on a node over ssh and returns its output.
     pub(crate) fn on(&self, node: &str, line: &str) -> String {
-        text(self.op("ssh").arg("-F").arg(self.ssh_config()).args([node, line]).output())
+        text(
+            self.op("ssh")
+                .arg("-F")
+                .arg(self.ssh_config())
+                .args(["-o", "SetEnv=LAB_QUIET=1", node, line])
+                .output(),
+        )
     }
 
     /// Runs a command line on a node without ssh, and ignores errors.

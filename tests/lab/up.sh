@@ -75,6 +75,7 @@ echo $! > "$RUN/haproxy.pid"
 # 3. the machines
 for n in $NODES $ETCDS; do rm -rf "${LAB:?}/nodes/$n"; "$HERE/net.sh" attach "$n"; "$HERE/node.sh" start "$n"; done
 for n in $NODES $ETCDS; do await 300 "$n: no ssh" on "$n" true 2> /dev/null; done
+[ -n "$(op ssh -F "$SSH_CONFIG" "$n" true 2> /dev/null)" ] || die "$n prints no login greeting"
 say "machines up: $((SECONDS-t0)) s"
 
 # 4. Kubernetes. A layout installs it, and writes the kubeconfig ADMIN_CONF.

@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use testing::login;
+
 use super::tool;
 use super::{Kup, repository};
 
@@ -165,9 +167,9 @@ fn daemon(
         .args(["-o", "PermitRootLogin=yes", "-o", "PasswordAuthentication=no"])
         // This key exchange is fast. No test depends on the algorithm.
         .args(["-o", "KexAlgorithms=curve25519-sha256"])
-        // This home directory has no dotfiles, because the output of a `.bashrc` would disturb the tests.
+        // This home directory has no dotfiles, so the tests do not depend on the user's.
         .args(["-o", &format!("SetEnv=HOME={}", at("home"))])
-        .args(["-o", &format!("ForceCommand={}", shell.unwrap_or("none"))])
+        .args(["-o", &login::noisy(shell.unwrap_or(login::CLIENT_COMMAND))])
         .args(["-o", &format!("PidFile={}", at(&format!("{name}.pid")))])
         .args(["-o", &format!("AuthorizedKeysFile={}", at("user.pub"))])
         .stdin(Stdio::null())

@@ -25,7 +25,7 @@ def shape(node):
     return node.type + "".join("(" + shape(child) + ")" for child in node.children)
 with open(os.path.join(os.path.dirname(sys.argv[0]), "trees"), "a") as file:
     file.write(("broken " if tree.root_node.has_error else "") + shape(tree.root_node) + "\n")
-sys.stdout.write("eA==\nkup ended with 0\n")
+sys.stdout.write("<kup-start>eA==\nkup ended with 0\n")
 "#;
 
 #[test]

@@ -36,6 +36,7 @@ impl Shell for Local {
         let lost = |e: io::Error| ShellError::Lost { host: HERE.to_string(), reason: e.to_string() };
         let mut child = tokio::process::Command::new("env")
             .arg("LC_ALL=C")
+            .env_remove("LANGUAGE")
             .args(&words)
             .stdin(if command.stdin.is_empty() { Stdio::null() } else { Stdio::piped() })
             .stdout(Stdio::piped())

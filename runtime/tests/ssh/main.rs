@@ -356,3 +356,10 @@ async fn a_long_path_is_no_place_for_a_socket_and_nothing_is_left_in_tmp() {
     drop((shells, shell));
     assert_eq!(there(), before);
 }
+
+#[tokio::test]
+async fn a_login_that_ignores_the_command_is_no_success() {
+    let Some(sshd) = Sshd::with(&["ForceCommand=echo 0"]) else { return };
+    let error = sshd.shell().1.read("/etc/passwd").await.unwrap_err().to_string();
+    assert!(error.contains("without running the command"), "{error}");
+}

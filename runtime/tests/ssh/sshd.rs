@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use kup_runtime::port::{Shell, Shells};
 use kup_runtime::real::{Passwords, Ssh, SshOptions};
+use testing::login;
 
 use crate::tool;
 
@@ -99,9 +100,10 @@ impl Sshd {
             .args(["-o", "PermitRootLogin=yes", "-o", "PasswordAuthentication=no"])
             // A fast key exchange, because no test depends on it.
             .args(["-o", "KexAlgorithms=curve25519-sha256"])
-            // A home directory without dotfiles, because the output of a `.bashrc` could disturb the tests.
+            // A home directory without dotfiles, so the tests do not depend on the user's.
             .args(["-o", &format!("SetEnv=HOME={}", at("home"))])
             .args(options.iter().flat_map(|option| ["-o", option]))
+            .args(["-o", &login::noisy(login::CLIENT_COMMAND)])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(fs::File::create(at("log")).unwrap())

@@ -180,3 +180,33 @@ async fn a_sudo_that_does_not_let_a_command_begin_says_why() {
     let none = sshd.shell().1.run(&root("true")).await.unwrap();
     assert_eq!((none.code, &*none.stderr), (1, "sudo: a password is required\n"));
 }
+
+#[tokio::test]
+async fn the_output_of_the_login_and_of_sudo_is_never_data() {
+    let listed = "ops ALL=(root) NOPASSWD: /usr/bin/sh";
+    for (rule, passwords) in
+        [(ASKS, with(PASSWORD)), (listed, Passwords::default()), (listed, with(PASSWORD))]
+    {
+        // sudo warns about an unknown setting on every call.
+        let sudoers = format!("Defaults unknown_setting\nDefaults env_check -= \"LC_*\"\n{rule}");
+        let Some(sshd) = Sshd::with_sudo(HASH, &sudoers) else { return };
+        let shell = sshd.shells_with("config", passwords).on("node");
+
+        // A command with input gets its own channel.
+        for (stdin, as_root) in [("", true), ("in", true), ("", false), ("in", false)] {
+            let line = root("cat; echo $LC_ALL$LANGUAGE; (sleep 0.1; echo late >&2) & exit 3");
+            let output = shell.run(&Command { stdin: stdin.into(), root: as_root, ..line }).await.unwrap();
+            assert_eq!(output, Output { code: 3, stdout: format!("{stdin}C\n"), stderr: "late\n".into() });
+        }
+        assert_eq!(shell.run(&root("true")).await.unwrap(), Output::default());
+        assert_eq!(shell.run(&root("printf a")).await.unwrap().stdout, "a\n");
+
+        let path = sshd.path("file").display().to_string();
+        shell.write(&path, b"a\0b", 0o600).await.unwrap();
+        for read in join_all((0..4).map(|_| shell.read(&path))).await {
+            assert_eq!(read.unwrap().unwrap(), b"a\0b");
+        }
+        shell.fetch(&path, &sshd.path("copy"), None).await.unwrap();
+        assert_eq!(fs::read(sshd.path("copy")).unwrap(), b"a\0b");
+    }
+}

@@ -328,7 +328,9 @@ fn systemd_run(unit: &str, command: &Command) -> Command {
     argv.extend(["-p", "RemainAfterExit=yes", "-p", &out, "-p", &err].map(String::from));
     argv.extend(command.env.iter().map(|(name, value)| format!("--setenv={name}={value}")));
     // Unlike sudo, systemd does not set HOME for a unit. kup matches English messages, so the locale is C.
-    argv.extend(["--setenv=HOME=/root", "--setenv=LC_ALL=C", "-q", "--"].map(String::from));
+    argv.extend(
+        ["--setenv=HOME=/root", "--setenv=LC_ALL=C", "--setenv=LANGUAGE=", "-q", "--"].map(String::from),
+    );
     if command.argv.first().is_some_and(|program| program.contains('$')) {
         // systemd does not expand variables in the name of the program, but it does in all other words.
         argv.push("env".to_string());
@@ -368,7 +370,7 @@ mod tests {
     use crate::testing::fixture::Fixture;
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
-    const RUN: &str = "systemd-run --unit=kup-r1-a2906e1d50-1 -p RemainAfterExit=yes -p StandardOutput=file:/run/kup/kup-r1-a2906e1d50-1.out -p StandardError=file:/run/kup/kup-r1-a2906e1d50-1.err --setenv=HOME=/root --setenv=LC_ALL=C -q -- kubeadm upgrade node";
+    const RUN: &str = "systemd-run --unit=kup-r1-a2906e1d50-1 -p RemainAfterExit=yes -p StandardOutput=file:/run/kup/kup-r1-a2906e1d50-1.out -p StandardError=file:/run/kup/kup-r1-a2906e1d50-1.err --setenv=HOME=/root --setenv=LC_ALL=C --setenv=LANGUAGE= -q -- kubeadm upgrade node";
     const GONE: &str = "LoadState=not-found\nActiveState=inactive\nSubState=dead\n";
     const RUNS: &str = "LoadState=loaded\nActiveState=active\nSubState=running\nResult=success\n";
 
@@ -400,7 +402,7 @@ mod tests {
         clean(&cx).await;
         expect_test::expect![[r#"
             mkdir -p -m 0700 /run/kup
-            systemd-run --unit=kup-r1-a2906e1d50-1 -p RemainAfterExit=yes -p StandardOutput=file:/run/kup/kup-r1-a2906e1d50-1.out -p StandardError=file:/run/kup/kup-r1-a2906e1d50-1.err --setenv=HOME=/root --setenv=LC_ALL=C -q -- kubeadm upgrade node
+            systemd-run --unit=kup-r1-a2906e1d50-1 -p RemainAfterExit=yes -p StandardOutput=file:/run/kup/kup-r1-a2906e1d50-1.out -p StandardError=file:/run/kup/kup-r1-a2906e1d50-1.err --setenv=HOME=/root --setenv=LC_ALL=C --setenv=LANGUAGE= -q -- kubeadm upgrade node
             systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus
             tail -c 4096 /run/kup/kup-r1-a2906e1d50-1.out
             systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus

@@ -111,6 +111,8 @@ if words[0] != "powershell.exe" or words[-2] != "-EncodedCommand":
     sys.exit(1)
 script = base64.b64decode(words[-1]).decode("utf-16-le")
 said = [base64.b64decode(word).decode() for word in re.findall(r"\(d '([^']*)'\)", script)]
+for stream, marker in re.findall(r"\[Console\]::(Out|Error)\.Write\('([^']*)'\)", script):
+    os.write(1 if stream == "Out" else 2, marker.encode())
 kept, code = os.path.join(os.path.dirname(sys.argv[0]), "kept"), 0
 part = re.search(r"Open\(\$n,'(\w+)'\);\$b=\[Convert\]::FromBase64String\('([^']*)'\)", script)
 if part:

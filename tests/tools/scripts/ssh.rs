@@ -2,23 +2,20 @@
 
 use super::{script, shells};
 
-const WRAP: &str = "runtime/src/real/ssh/wrap.sh";
-const SUDO: &str = "runtime/src/real/ssh/sudo.sh";
+const FRAME: &str = "runtime/src/real/ssh/frame.sh";
 const FENCE: &str = "runtime/src/real/ssh/fence.sh";
 const COLLECT: &str = "runtime/src/real/ssh/collect.sh";
 
 #[test]
 fn a_command_keeps_its_exit_code_and_a_signal_becomes_one() {
-    let wrappers: [(&str, &[&str]); 3] = [(WRAP, &[]), (SUDO, &["a", "b"]), (FENCE, &["run/fence", "1"])];
+    assert!(!script(FRAME).contains(['\n', '!']), "tcsh cannot pass it on");
     for sh in shells() {
-        for (file, own) in wrappers {
-            for (line, code) in [("echo x", 0), ("echo x; exit 3", 3), ("echo x; kill -9 $$", 137)] {
-                let mut args = own.to_vec();
-                args.extend(["sh", "-c", line]);
-                assert_eq!(sh.run(&script(file), &args).result(), (code, "x\n"), "{file}");
-            }
+        for (line, code) in [("echo x", 0), ("echo x; exit 3", 3), ("echo x; kill -9 $$", 137)] {
+            assert_eq!(sh.run(&script(FENCE), &["run/fence", "1", "sh", "-c", line]).result(), (code, "x\n"));
+            let framed = format!("ID:stdout\nx\nID:end {code}\n");
+            assert_eq!(sh.run(&script(FRAME), &["ID", "sh", "-c", line]).result(), (code, framed.as_str()));
         }
-        assert_eq!(sh.run(&script(SUDO), &["a", "b", "true"]).stderr, "ab");
+        assert_eq!(sh.run(&script(FRAME), &["ID", "true"]).stderr, "ID:stderr\nID:end 0\n");
     }
 }
 

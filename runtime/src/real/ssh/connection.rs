@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openssh::{Child, Error, Session, Stdio};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 
 use super::control_master::ControlMaster;
+use super::frame::{Frame, read_through};
 use super::persistent_shell::{PersistentShell, RawOutput};
 use super::quote::Invocation;
 use super::sudo::{Sudo, SudoMarks, SudoStart};
@@ -38,9 +39,18 @@ pub(super) struct Connection {
 /// A separate channel with a program that runs in it.
 pub(super) type Channel = Child<Arc<Session>>;
 
-/// The channel of a command that runs as root, and the part of its stderr that was already read. If sudo has refused,
-/// the error is its answer.
-type RootChannel = Result<(Channel, Vec<u8>), RawOutput>;
+/// The standard input of a command.
+pub(super) type Input<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
+
+/// A command that runs in a channel.
+struct Started {
+    channel: Channel,
+    command: Invocation,
+    /// The frame inside the login shell.
+    frame: Frame,
+    /// The part of stderr that was already read.
+    errors: Vec<u8>,
+}
 
 /// The reason why a command has no exit code.
 pub(super) enum SshError {
@@ -48,7 +58,7 @@ pub(super) enum SshError {
     NotStarted(String),
     /// The connection was lost, so the result is unknown.
     Lost(String),
-    /// The local file could not be written, or there was too much output.
+    /// The local file could not be read or written, or there was too much output.
     Output(String),
 }
 
@@ -105,7 +115,7 @@ impl Connection {
                 (Some(shell), _) => Some(shell),
                 (None, None) => PersistentShell::start(&self.master.session).await.ok(),
                 (None, Some(sudo)) => match self.start_as_root(Invocation::shell(), sudo).await? {
-                    Ok((channel, _)) => Some(PersistentShell::within(channel).await?),
+                    Ok(started) => Some(PersistentShell::within(started.channel).await?),
                     Err(refused) => return Ok(refused),
                 },
             };
@@ -115,7 +125,7 @@ impl Connection {
                 return Ok(output);
             }
         }
-        self.run_in_channel(command, sudo, stdin, None).await
+        self.run_in_channel(command, sudo, &mut &*stdin, None).await
     }
 
     /// Runs a command in a separate channel. If there is a `file`, it receives the standard output.
@@ -123,20 +133,38 @@ impl Connection {
         &self,
         command: Invocation,
         sudo: Option<&Sudo>,
-        stdin: &[u8],
+        stdin: Input<'_>,
         file: Option<&mut Part>,
     ) -> SshResult {
-        let Some(sudo) = sudo else { return self.run_line(&command.line()?, stdin, file).await };
-        match self.start_as_root(command, sudo).await? {
-            Ok((channel, errors)) => finish(channel, stdin, errors, file).await,
-            Err((code, _, why)) => Ok((code, Vec::new(), why)),
+        let Started { channel, command, frame, errors } = match sudo {
+            None => self.start(command).await?,
+            Some(sudo) => match self.start_as_root(command, sudo).await? {
+                Ok(started) => started,
+                Err(refused) => return Ok(refused),
+            },
+        };
+        let innermost = command.sudo_frame.as_ref().unwrap_or(&frame);
+        let (code, output, errors) =
+            finish(channel, stdin, errors, file.map(|file| (innermost, file))).await?;
+
+        match frame.content(&output, &errors)? {
+            Some(content) => command.without_sudo(content),
+            None if code != 0 => Ok((code, Vec::new(), [output, errors].concat())),
+            None => Err(SshError::NotStarted(
+                "the login shell exited without running the command; check its startup files and sshd's `ForceCommand`".into(),
+            )),
         }
     }
 
-    /// Like [`Connection::run_in_channel`], but runs a line in the login shell, whatever shell that is.
-    pub(super) async fn run_line(&self, line: &str, stdin: &[u8], file: Option<&mut Part>) -> SshResult {
-        let input = if stdin.is_empty() { Stdio::null() } else { Stdio::piped() };
-        finish(self.channel(line, input).await?, stdin, Vec::new(), file).await
+    /// Runs a line that prints its own markers in the login shell, whatever shell that is.
+    pub(super) async fn run_line(&self, line: &str) -> SshResult {
+        finish(self.channel(line, Stdio::null()).await?, &mut tokio::io::empty(), Vec::new(), None).await
+    }
+
+    async fn start(&self, command: Invocation) -> SshResult<Started> {
+        let frame = Frame::new();
+        let channel = self.channel(&command.line(&frame)?, Stdio::piped()).await?;
+        Ok(Started { channel, command, frame, errors: Vec::new() })
     }
 
     /// Starts a command line in a separate channel.
@@ -165,63 +193,81 @@ impl Connection {
         }
     }
 
-    /// Starts a command as root, with a sudo that may ask for a password.
-    async fn start_as_root(&self, command: Invocation, sudo: &Sudo) -> SshResult<RootChannel> {
+    /// Starts a command as root, with a sudo that may ask for a password. If sudo refuses, the error is its answer.
+    async fn start_as_root(&self, command: Invocation, sudo: &Sudo) -> SshResult<Result<Started, RawOutput>> {
         if let Some(why) = sudo.refusal().await {
             return Ok(Err((1, Vec::new(), why)));
         }
-        let marks = SudoMarks::new();
-        let mut channel = self.channel(&command.line_with_sudo(&marks)?, Stdio::piped()).await?;
+        let inner = Frame::new();
+        let marks = SudoMarks::new(&inner);
+        let Started { mut channel, command, frame, .. } =
+            self.start(command.with_password(&marks.ask, inner)).await?;
         let (Some(mut stdin), Some(mut stderr)) = (channel.stdin().take(), channel.stderr().take()) else {
             return Err(SshError::NotStarted("cannot open sudo's stdin and stderr".to_string()));
         };
-        let started = sudo.authenticate(&marks, &mut stdin, &mut stderr).await;
+
+        let started = async {
+            // A greeting can look like a password prompt.
+            read_through(&mut stderr, &frame.stderr_start()).await?;
+            sudo.authenticate(&marks, &mut stdin, &mut stderr).await
+        };
         let lost =
             |e: io::Error| format!("lost the connection to sudo before the command started: {}", message(&e));
-        match started.map_err(lost).map_err(SshError::NotStarted)? {
+        match started.await.map_err(lost).map_err(SshError::NotStarted)? {
             SudoStart::Started(errors) => {
                 *channel.stdin() = Some(stdin);
                 *channel.stderr() = Some(stderr);
-                Ok(Ok((channel, errors)))
+                Ok(Ok(Started { channel, command, frame, errors }))
             }
             SudoStart::Refused(why) => {
                 // sudo stops asking when its input ends.
                 drop(stdin);
-                let (code, output, _) = finish(channel, &[], Vec::new(), None).await.unwrap_or_default();
-                Ok(Err((code.max(1), output, why)))
+                let (code, ..) =
+                    finish(channel, &mut tokio::io::empty(), Vec::new(), None).await.unwrap_or_default();
+                Ok(Err((code.max(1), Vec::new(), frame.before_end(&why).to_vec())))
             }
         }
     }
 }
 
-/// Sends the input of a program, and reads its output to the end, or copies it to `file`. `errors` is the part of its
-/// stderr that was already read.
-async fn finish(mut child: Channel, stdin: &[u8], mut errors: Vec<u8>, file: Option<&mut Part>) -> SshResult {
+/// Sends the input of a program, and reads its output to the end. `file` receives the content of its frame. `errors` is the
+/// part of its stderr that was already read.
+async fn finish(
+    mut child: Channel,
+    stdin: Input<'_>,
+    mut errors: Vec<u8>,
+    file: Option<(&Frame, &mut Part)>,
+) -> SshResult {
     let input = child.stdin().take();
     let stdout = child.stdout().take();
     let stderr = child.stderr().take();
     let mut output = Vec::new();
     let feed = async {
-        if let Some(mut input) = input {
+        let Some(mut input) = input else { return Ok(()) };
+        let mut piece = vec![0; 1 << 16];
+        while let length @ 1.. = stdin.read(&mut piece).await? {
             // A program may exit before it has read all its input. Its exit code shows whether that was an error.
-            let _ = input.write_all(stdin).await;
-            let _ = input.shutdown().await;
+            if input.write_all(&piece[..length]).await.is_err() {
+                break;
+            }
         }
+        let _ = input.shutdown().await;
+        io::Result::Ok(())
     };
     let read_output = async {
-        match (stdout, file) {
-            (Some(stdout), Some(file)) => file.copy(stdout).await,
-            (Some(stdout), None) => stdout.take(MAX_OUTPUT).read_to_end(&mut output).await.map(drop),
-            (None, _) => Ok(()),
+        let Some(mut stdout) = stdout else { return Ok(()) };
+        if let Some((frame, file)) = file {
+            output = frame.copy(&mut stdout, file).await?;
         }
+        stdout.take(MAX_OUTPUT).read_to_end(&mut output).await.map(drop)
     };
     let read_errors = async {
         if let Some(stderr) = stderr {
             let _ = stderr.take(MAX_OUTPUT).read_to_end(&mut errors).await;
         }
     };
-    let ((), read, ()) = tokio::join!(feed, read_output, read_errors);
-    read.map_err(|e| SshError::Output(e.to_string()))?;
+    let (fed, read, ()) = tokio::join!(feed, read_output, read_errors);
+    fed.and(read).map_err(|e| SshError::Output(e.to_string()))?;
     check_size(&output)?;
     match child.wait().await {
         // Without an exit code, the remote shell was killed: by a signal, or together with its host.

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# sh -c THIS sh FILE NUMBER COMMAND...: runs the command as wrap.sh does, or exits with 76 if FILE has a higher number.
+# sh -c THIS sh FILE NUMBER COMMAND...: runs the command, or exits with 76 if FILE has a higher number.
 # It writes NUMBER into FILE. If that fails, the command still runs.
 # shellcheck disable=SC2174 # only the last folder must be private
 f=$1; n=$2; shift 2; seen=0

@@ -6,6 +6,7 @@ mod bastion;
 mod connection;
 mod control_master;
 mod fence;
+mod frame;
 mod login_gate;
 mod persistent_shell;
 mod powershell;
@@ -354,12 +355,12 @@ impl SshShell {
         let (connection, _) = self.connection(None).await?;
         let mut last = (0, Vec::new(), Vec::new());
         for line in lines {
-            let ended = connection.run_line(line, &[], None).await;
+            let ended = connection.run_line(line).await;
             let (code, output, errors) = ended.map_err(|e| self.error(e))?;
             last = match powershell::ended(&output) {
-                Some((code, output)) => (code, output, errors),
+                Some((code, output)) => (code, output, powershell::after_start(&errors).to_vec()),
                 // There is no PowerShell, or it was killed.
-                None if code != 0 && output.is_empty() => (127, output, errors),
+                None if code != 0 && !powershell::has_started(&output) => (127, Vec::new(), errors),
                 None => return Err(self.error(no_exit_code())),
             };
             if last.0 != 0 {
@@ -446,7 +447,11 @@ impl Shell for SshShell {
         let (connection, _) = self.connection(None).await?;
         let (is_root, sudo) = self.login(&connection, true).await?;
         let cat = Invocation::new(&quote::cat(path)?, is_root)?;
-        match connection.run_in_channel(cat, sudo, &[], Some(&mut part)).await.map_err(|e| self.error(e))? {
+        match connection
+            .run_in_channel(cat, sudo, &mut tokio::io::empty(), Some(&mut part))
+            .await
+            .map_err(|e| self.error(e))?
+        {
             (0, _, _) => part.commit(0o600).await,
             (quote::MISSING, _, _) => {
                 Err(ShellError::Refused(format!("file not found on {}: `{path}`", self.name)))

@@ -25,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process;
 
 use super::connection::{Channel, SshError, SshResult, check_size, message, no_exit_code};
+use super::frame::split;
 use super::quote::{self, Invocation};
 
 /// A shell that waits for its next command. A caller that no longer waits for an answer must drop the shell.
@@ -108,7 +109,11 @@ impl PersistentShell {
     /// Runs a command to its end.
     pub(super) async fn run(&mut self, command: &Invocation) -> SshResult {
         let said = self.ask(&command.persistent_line(&self.mark)?).await?;
-        self.output(said)
+        let (code, mut output, errors) = command.without_sudo(self.output(said)?)?;
+        if command.is_framed_text() {
+            output = with_one_newline(output);
+        }
+        Ok((code, output, with_one_newline(errors)))
     }
 
     /// Splits an answer into exit code, output and errors.
@@ -134,9 +139,20 @@ impl PersistentShell {
     }
 }
 
+/// Ends a text as `kup_run` does, so that it is the same with and without sudo.
+fn with_one_newline(mut text: Vec<u8>) -> Vec<u8> {
+    while text.ends_with(b"\n") {
+        text.pop();
+    }
+    if !text.is_empty() {
+        text.push(b'\n');
+    }
+    text
+}
+
 /// Splits bytes at a mark. `bytes` keeps the part before it, and the part after it is returned.
 fn cut(bytes: &mut Vec<u8>, mark: &str) -> Option<Vec<u8>> {
-    let at = bytes.windows(mark.len()).position(|part| part == mark.as_bytes())?;
+    let at = split(bytes, mark)?.0.len();
     let rest = bytes.split_off(at + mark.len());
     bytes.truncate(at);
     Some(rest)

@@ -15,6 +15,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use super::frame::split;
 use super::quote::{MISSING, check_variable, program_of, refuse};
 use crate::port::{Command, ShellError};
 
@@ -25,6 +26,9 @@ const MAX_LINE: usize = 8000;
 /// The number of file bytes per command line. They are base64 in a script, and the script is base64 of UTF-16.
 const CHUNK: usize = 600;
 
+/// The text on both streams after the output of the login shell, such as that of a PowerShell profile.
+const START: &str = "<kup-start>";
+
 /// The text between the output and the exit code.
 const END: &str = "\nkup ended with ";
 
@@ -32,6 +36,7 @@ const END: &str = "\nkup ended with ";
 /// cannot be set without a console.
 const BEGIN: &str = "$ErrorActionPreference='Stop';$ProgressPreference='SilentlyContinue';$c=1;\
     try{$t=New-Object Text.UTF8Encoding $false;try{[Console]::OutputEncoding=$t}catch{};\
+    [Console]::Error.Write('<kup-start>');[Console]::Out.Write('<kup-start>');\
     function d($s){$t.GetString([Convert]::FromBase64String($s))};";
 
 /// The end of each script.
@@ -147,12 +152,22 @@ pub(super) fn write(path: &str, content: &[u8]) -> Result<Vec<String>, ShellErro
     lines.collect()
 }
 
+/// Returns whether PowerShell has started the script.
+pub(super) fn has_started(stdout: &[u8]) -> bool {
+    split(stdout, START).is_some()
+}
+
+/// Returns a stream without the greeting of the login shell.
+pub(super) fn after_start(stream: &[u8]) -> &[u8] {
+    split(stream, START).map_or(stream, |(_, after)| after)
+}
+
 /// Splits the output of a command line into the exit code and the output itself. Returns `None` if the script
 /// did not reach its end.
 pub(super) fn ended(stdout: &[u8]) -> Option<(i32, Vec<u8>)> {
-    let stdout = String::from_utf8_lossy(stdout).replace("\r\n", "\n");
+    let stdout = String::from_utf8_lossy(after_start(stdout)).replace("\r\n", "\n");
     let (said, code) = stdout.trim_end().rsplit_once(END)?;
-    Some((code.parse().ok()?, said.as_bytes().to_vec()))
+    Some((code.lines().next()?.parse().ok()?, said.as_bytes().to_vec()))
 }
 
 /// Decodes the output of [`read`].

@@ -1,15 +1,14 @@
 //! The only place where a command becomes a shell command line. ssh joins its arguments with spaces and
 //! passes one string to the login shell, so everything in this string is quoted here.
 
-use super::sudo::SudoMarks;
+use super::connection::SshResult;
+use super::frame::Frame;
+use super::persistent_shell::RawOutput;
 use crate::port::{Command, OnceOutput, Output, ShellError};
 use crate::shell_script::{ShellScript, code};
 
-/// Runs its arguments and passes on the exit code. The scripts of this folder are named `sh`, because their errors are shown as
-/// those of the user's command.
-const WRAP: ShellScript = ShellScript::sh("sh", include_str!("wrap.sh"));
-
 /// Extends the search path. Unlike `env`, `sh` is in each list of programs that `kup rbac` has printed for sudo.
+/// The scripts of this directory are named `sh`, because their errors are shown as those of the user's command.
 const SEARCH: ShellScript = ShellScript::sh("sh", include_str!("path.sh"));
 
 const HAS_NUL: &str = "an argument contains a NUL byte";
@@ -17,17 +16,23 @@ const HAS_NUL: &str = "an argument contains a NUL byte";
 /// Returns the words that run a command, with sudo and environment variables. The first word is the name of a
 /// program.
 pub(in crate::real) fn words(command: &Command, is_root: bool) -> Result<Vec<String>, ShellError> {
+    let words = words_after_sudo(command, is_root)?;
+    Ok(if command.root && !is_root { with_sudo(&["-n"], words) } else { words })
+}
+
+fn with_sudo(options: &[&str], words: Vec<String>) -> Vec<String> {
+    [&["sudo"], options, &["--"]].concat().into_iter().map(String::from).chain(words).collect()
+}
+
+fn words_after_sudo(command: &Command, is_root: bool) -> Result<Vec<String>, ShellError> {
     let program = program_of(command)?;
     // `env` and `sudo` treat a first word with `=` as a variable, and one that starts with `-` as an option.
     if program.is_empty() || program.contains('=') || program.starts_with('-') {
         return refuse(format!("`{}` is not a valid command name", program.escape_debug()));
     }
     let mut words = Vec::with_capacity(command.argv.len() + 4);
-    if command.root && !is_root {
-        words.extend(["sudo", "-n", "--"].map(String::from));
-        words.extend(SEARCH.argv(&[&command.tools]));
-    } else if !command.tools.is_empty() && program != "cat" {
-        // A persistent shell answers a bare `cat` without a new process.
+    // A persistent shell answers a bare `cat` without a new process.
+    if (command.root && !is_root) || (!command.tools.is_empty() && program != "cat") {
         words.extend(SEARCH.argv(&[&command.tools]));
     }
     if !command.env.is_empty() {
@@ -64,6 +69,8 @@ pub(super) fn refuse<T>(why: impl Into<String>) -> Result<T, ShellError> {
 pub(super) struct Invocation {
     words: Vec<String>,
     kind: Kind,
+    /// The frame inside sudo, if the words start with sudo.
+    pub(super) sudo_frame: Option<Frame>,
 }
 
 enum Kind {
@@ -78,19 +85,31 @@ enum Kind {
 impl Invocation {
     /// Runs a command, with sudo and environment variables.
     pub(super) fn new(command: &Command, is_root: bool) -> Result<Invocation, ShellError> {
-        Ok(Invocation { words: words(command, is_root)?, kind: Kind::Text })
+        let words = words_after_sudo(command, is_root)?;
+        if command.root && !is_root {
+            return Ok(Invocation::sudo(&["-n"], Frame::new(), words));
+        }
+        Ok(Invocation { words, kind: Kind::Text, sudo_frame: None })
+    }
+
+    fn sudo(options: &[&str], frame: Frame, words: Vec<String>) -> Invocation {
+        Invocation {
+            words: with_sudo(options, frame.around(words)),
+            kind: Kind::Text,
+            sudo_frame: Some(frame),
+        }
     }
 
     /// Like `new`, but keeps every byte of the output. A shell variable cannot contain NUL bytes, so this
     /// needs another process.
     pub(super) fn bytes(command: &Command, is_root: bool) -> Result<Invocation, ShellError> {
-        Ok(Invocation { words: words(command, is_root)?, kind: Kind::Bytes })
+        Ok(Invocation { kind: Kind::Bytes, ..Invocation::new(command, is_root)? })
     }
 
     /// Runs a persistent shell. Its own error messages are discarded, because each command has separate streams.
     pub(super) fn shell() -> Invocation {
         let words = ["sh", "-c", "exec sh 2> /dev/null"].map(String::from);
-        Invocation { words: words.into(), kind: Kind::Text }
+        Invocation { words: words.into(), kind: Kind::Text, sudo_frame: None }
     }
 
     /// Runs a command at most once, as described for [`Shell::once`](crate::port::Shell::once).
@@ -98,7 +117,7 @@ impl Invocation {
         let marker = absolute(marker)?.to_string();
         let run = words(&Command { root: false, ..command.clone() }, true)?;
         if is_root || !command.root {
-            return Ok(Invocation { words: run, kind: Kind::Once(marker) });
+            return Ok(Invocation { words: run, kind: Kind::Once(marker), sudo_frame: None });
         }
         // Only root may write the marker file.
         let argv = once_words(marker, run);
@@ -106,20 +125,31 @@ impl Invocation {
     }
 
     /// Returns a command line for the login shell of a node.
-    pub(super) fn line(self) -> Result<String, ShellError> {
-        line(&self.whole())
+    pub(super) fn line(&self, frame: &Frame) -> Result<String, ShellError> {
+        join(frame.around(self.whole()).iter().map(String::as_str))
     }
 
-    /// Like `line`, but with a sudo that may ask for a password.
-    pub(super) fn line_with_sudo(self, marks: &SudoMarks) -> Result<String, ShellError> {
-        line(&marks.around([SEARCH.argv(&[""]), self.whole()].concat()))
+    /// Adds a sudo that may ask for a password with this prompt.
+    pub(super) fn with_password(&self, prompt: &str, frame: Frame) -> Invocation {
+        Invocation::sudo(&["-S", "-p", prompt], frame, [SEARCH.argv(&[""]), self.whole()].concat())
     }
 
-    fn whole(self) -> Vec<String> {
-        match self.kind {
-            Kind::Once(marker) => once_words(marker, self.words),
-            Kind::Text | Kind::Bytes => self.words,
+    fn whole(&self) -> Vec<String> {
+        match &self.kind {
+            Kind::Once(marker) => once_words(marker.clone(), self.words.clone()),
+            Kind::Text | Kind::Bytes => self.words.clone(),
         }
+    }
+
+    /// Removes the output of sudo. If sudo has not started the command, only its errors remain.
+    pub(super) fn without_sudo(&self, (code, stdout, stderr): RawOutput) -> SshResult {
+        let Some(frame) = &self.sudo_frame else { return Ok((code, stdout, stderr)) };
+        Ok(frame.content(&stdout, &stderr)?.unwrap_or((code.max(1), Vec::new(), stderr)))
+    }
+
+    /// Returns whether a persistent shell would trim the output, but cannot, because a marker follows it.
+    pub(super) fn is_framed_text(&self) -> bool {
+        self.sudo_frame.is_some() && !matches!(self.kind, Kind::Bytes)
     }
 
     /// Returns a command line for a persistent shell. The answer consists of the command's output, a mark
@@ -164,11 +194,6 @@ fn once_words(marker: String, words: Vec<String>) -> Vec<String> {
     ["sh".to_string(), "-c".into(), script, "sh".into(), marker].into_iter().chain(words).collect()
 }
 
-fn line(words: &[String]) -> Result<String, ShellError> {
-    let wrap = WRAP.argv(&["env", "LC_ALL=C"]);
-    join(wrap.iter().chain(words).map(String::as_str))
-}
-
 fn join<'w>(words: impl Iterator<Item = &'w str>) -> Result<String, ShellError> {
     shlex::try_join(words).or_else(|_| refuse(HAS_NUL))
 }
@@ -190,7 +215,7 @@ pub(super) fn greeting(mark: &str, first: Option<&Invocation>) -> Result<String,
     let first = first.map_or_else(nothing, |first| first.persistent_line(mark))?;
     let definitions = code(&[COLLECT, ONCE, USER].concat());
     let hello = format!("said='{}'${{user:-$(id -u)}}'\n'", began(mark));
-    Ok(format!("exec 4>&1; export LC_ALL=C\n{definitions}\n{hello}\n{first}"))
+    Ok(format!("exec 4>&1; export LC_ALL=C; unset LANGUAGE\n{definitions}\n{hello}\n{first}"))
 }
 
 /// Returns the text before the first answer of a persistent shell. Everything before this text was printed by
@@ -244,7 +269,9 @@ mod tests {
 
     fn check(command: Command, is_root: bool, expected: Expect) {
         expected.assert_eq(
-            &Invocation::new(&command, is_root).and_then(Invocation::line).unwrap_or_else(|e| e.to_string()),
+            &words(&command, is_root)
+                .and_then(|words| join(words.iter().map(String::as_str)))
+                .unwrap_or_else(|e| e.to_string()),
         );
     }
 
@@ -256,16 +283,10 @@ mod tests {
             install.clone(),
             false,
             expect![[
-                r#"sh -c '"$@"; exit $?' sh env 'LC_ALL=C' sudo -n -- sh -c 'export PATH="${1:+$1:}$PATH:/usr/local/sbin:/usr/local/bin"; shift; exec "$@"' sh '' env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#
+                r#"sudo -n -- sh -c 'export PATH="${1:+$1:}$PATH:/usr/local/sbin:/usr/local/bin"; shift; exec "$@"' sh '' env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#
             ]],
         );
-        check(
-            install,
-            true,
-            expect![[
-                r#"sh -c '"$@"; exit $?' sh env 'LC_ALL=C' env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#
-            ]],
-        );
+        check(install, true, expect![[r#"env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#]]);
     }
 
     #[test]
@@ -306,17 +327,19 @@ mod tests {
             let once = || Invocation::once(&command, &marker, true).unwrap();
             // In a login shell, and in a persistent shell.
             let fed = |run: Invocation| greeting("M", Some(&run)).unwrap();
+            let frame = Frame::new();
             let scripts = [
-                plain().line().unwrap(),
+                plain().line(&frame).unwrap(),
                 fed(plain()),
                 fed(Invocation::bytes(&command, true).unwrap()),
-                once().line().unwrap(),
+                once().line(&frame).unwrap(),
                 fed(once()),
             ];
             for script in scripts {
                 let _ = std::fs::remove_file(&marker);
                 let ran = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-                let said = String::from_utf8(ran.stdout).unwrap();
+                let framed = frame.content(&ran.stdout, &ran.stderr).ok().unwrap();
+                let said = String::from_utf8(framed.map_or(ran.stdout, |(_, stdout, _)| stdout)).unwrap();
                 // A persistent shell prints its user before the output, and the exit code after it.
                 let said = match said.split_once(&began("M")) {
                     Some((_, answers)) => {

@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use super::frame::{Frame, split};
 use super::login_gate::{Attempt, LoginGate};
 use super::persistent_shell::random;
-use crate::shell_script::ShellScript;
 
 /// The passwords for sudo, by the ssh name of a node.
 #[derive(Clone, Debug, Default)]
@@ -83,10 +83,9 @@ pub(super) struct Sudo {
 /// Random words that no other program prints.
 pub(super) struct SudoMarks {
     /// The prompt of sudo.
-    ask: String,
-    /// The sign that the command has started, in two halves, because sudo repeats the arguments of a command
-    /// that it does not allow.
-    begun: [String; 2],
+    pub(super) ask: String,
+    /// The sign that the command has started.
+    begun: String,
 }
 
 /// The result of the dialog with sudo.
@@ -108,19 +107,10 @@ enum Message {
 }
 
 impl SudoMarks {
-    /// Creates new random marks.
-    pub(super) fn new() -> SudoMarks {
-        // The words contain no `%`, because sudo would expand it.
-        let word = || format!("{:016x}", random());
-        SudoMarks { ask: format!("kup-{}:", word()), begun: [word(), word()] }
-    }
-
-    /// Returns the words that run a command as root.
-    pub(super) fn around(&self, words: Vec<String>) -> Vec<String> {
-        const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("sudo.sh"));
-        let [one, two] = &self.begun;
-        let sudo = ["sudo", "-S", "-p", &self.ask, "--"].map(String::from);
-        sudo.into_iter().chain(SCRIPT.argv(&[one, two])).chain(words).collect()
+    /// Creates the marks for a command in this frame.
+    pub(super) fn new(frame: &Frame) -> SudoMarks {
+        // The prompt contains no `%`, because sudo would expand it.
+        SudoMarks { ask: format!("kup-{:016x}:", random()), begun: frame.stderr_start() }
     }
 
     /// Reads the messages of sudo until it asks for a password, starts the command, or ends. `known` is the
@@ -131,10 +121,9 @@ impl SudoMarks {
         said: &mut Vec<u8>,
         stderr: &mut (dyn AsyncRead + Send + Unpin),
     ) -> io::Result<Message> {
-        let begun = self.begun.concat();
         loop {
-            if let Some(at) = said.windows(begun.len()).position(|part| part == begun.as_bytes()) {
-                return Ok(Message::Started(said.split_off(at + begun.len())));
+            if let Some((_, rest)) = split(said, &self.begun) {
+                return Ok(Message::Started(rest.to_vec()));
             }
             let prompt = prompt(&String::from_utf8_lossy(said), &self.ask);
             if let Some(prompt) = prompt.filter(|prompt| known.is_none_or(|known| known == *prompt)) {
@@ -240,7 +229,7 @@ mod tests {
     /// that was sent to it, and whether the command has started.
     async fn talk(pieces: &[&str]) -> (String, bool) {
         let sudo = Passwords::new(Some("hunter2".into())).on("w1").unwrap();
-        let marks = SudoMarks { ask: "ASK:".into(), begun: ["BE".into(), "GUN".into()] };
+        let marks = SudoMarks { ask: "ASK:".into(), begun: "BEGUN".into() };
         let (mut ours, theirs) = tokio::io::duplex(1000);
         // A network may deliver only a few bytes at a time.
         let (mut errors, mut said) = tokio::io::duplex(3);
