@@ -143,6 +143,8 @@ pub struct Context {
     pub long: bool,
     /// Whether other steps can use the result.
     pub gives: bool,
+    /// What they do with it.
+    pub result_use: engine::plan::ResultUse,
     /// Whether a user wants the work to start again although its outcome is unknown.
     pub again: bool,
     /// Whether the run may have changed the settings of the service that the step restarts. `check` must then find work, even

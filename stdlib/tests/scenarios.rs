@@ -86,6 +86,7 @@ impl Scenario {
             timeout: std::time::Duration::MAX,
             long: self.long[verb],
             gives: false,
+            result_use: Default::default(),
             again: false,
             has_new_settings: false,
             has_backups: true,

@@ -95,6 +95,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         long: step.long,
         // The recording has the output of commands, but not the result of a file, which kup computes itself.
         gives: step.kind != dsl::program::Kind::File,
+        result_use: Default::default(),
         again: false,
         has_new_settings: false,
         has_backups: true,

@@ -129,6 +129,7 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         timeout: Duration::MAX,
         long: false,
         gives: false,
+        result_use: Default::default(),
         again: false,
         has_new_settings: false,
         has_backups: true,

@@ -29,7 +29,7 @@ use crate::step_warnings::StepWarnings;
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
-use engine::plan::{Plan, Step, StepId};
+use engine::plan::{Plan, ResultUse, Step, StepId};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
@@ -63,6 +63,7 @@ pub(super) struct Executor {
     pub(super) log: Option<Arc<CommandLog>>,
     warnings: StepWarnings,
     has_backups: bool,
+    result_uses: Arc<[ResultUse]>,
 }
 
 impl Executor {
@@ -81,6 +82,7 @@ impl Executor {
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
         Executor {
             has_backups: plan.steps.iter().any(may_back_up),
+            result_uses: plan.result_uses().into(),
             plan,
             actions,
             nodes,

@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,8 +15,8 @@ use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
 use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
-use crate::secret::Secrets;
-use engine::plan::Plan;
+use crate::secret::{MASK, Secrets};
+use engine::plan::{Plan, ResultUse};
 use engine::problem::Failure;
 use engine::scheduler::Call;
 
@@ -34,6 +35,8 @@ pub(super) struct Script {
     /// The placeholders for secrets in `variables`.
     placeholders: Placeholders,
     secrets: Arc<Secrets>,
+    /// Whether kup has masked a secret in a response or in the verdict.
+    has_masked: AtomicBool,
 }
 
 impl Script {
@@ -50,6 +53,7 @@ impl Script {
             hosts: plan.hosts.as_slice().into(),
             placeholders,
             secrets: session.secrets.clone(),
+            has_masked: AtomicBool::new(false),
         })
     }
 
@@ -57,7 +61,10 @@ impl Script {
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
     pub(super) async fn decide(&self, ports: &Ports) -> Result<Verdict, String> {
         let verdict = self.run(ports).await.map_err(|why| format!("its script failed: {}", masked(&why)))?;
-        Ok(verdict.map(|text| masked(&text)))
+        Ok(verdict.map(|text| {
+            self.has_masked.fetch_or(self.has_secret(&text), Ordering::Relaxed);
+            masked(&text)
+        }))
     }
 
     /// Runs the script, and answers its requests until it has a verdict. Only a real run has an HTTP client.
@@ -133,7 +140,8 @@ impl Script {
         };
 
         // The server may repeat a secret in its answer, so secrets are masked.
-        let body = self.secrets.mask_data(answer.body);
+        let body = self.secrets.mask_data(answer.body.clone());
+        self.has_masked.fetch_or(body != answer.body, Ordering::Relaxed);
         let error = self.secrets.mask(answer.error);
         Ok(Answer { body, error, ..answer })
     }
@@ -334,7 +342,13 @@ impl Action for Script {
     }
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        match self.decide(&cx.ports).await.map_err(Failure::last)? {
+        let verdict = self.decide(&cx.ports).await.map_err(Failure::last)?;
+        let passes_mask_on = cx.result_use != ResultUse::Condition && self.has_masked.load(Ordering::Relaxed);
+        match verdict {
+            Verdict::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(
+                "the script's result contains a secret, which kup never stores in a result",
+            )
+            .with_hint("pass the secret itself to the later step, with `secrets=` or `stdin=`")),
             Verdict::Go(text) => Ok(Progress::Done(Value::Text(text))),
             Verdict::Wait { reason, again } => {
                 let again = Duration::from_millis(again);

@@ -1,5 +1,7 @@
 //! The result of a command of the user: its whole output, or an error.
 
+use engine::plan::ResultUse;
+
 use crate::verb::*;
 
 /// The largest result. Each one is stored in the journal, which can be a Secret.
@@ -28,12 +30,6 @@ pub(super) fn shown(cx: &Context, output: Output) -> Output {
     cx.secrets.mask_output(output)
 }
 
-/// Returns whether a line on stderr comes from the command, and not from a warning of sudo or the login shell.
-fn is_from_command(line: &str) -> bool {
-    let is_noise = line.starts_with("sudo: unable to resolve host") || line.contains("warning: setlocale");
-    !is_noise && !line.trim().is_empty()
-}
-
 /// Returns the result of a command that has succeeded. If no step uses it, this is only the end of the output, for display.
 pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     let printed = output.stdout.clone();
@@ -45,10 +41,14 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     }
 
     // A pipe has the exit code of its last command, so an earlier one can fail unnoticed.
-    if masked.trim().is_empty() && stderr.lines().any(is_from_command) {
+    if masked.trim().is_empty() && !stderr.trim().is_empty() {
         let text = "the command printed nothing to stdout, but wrote to stderr";
-        let hint = "fix the error; if an empty result is valid, add `2>/dev/null` to the command";
-        return Err(Failure::last(text).with_output(failure::tail(&stderr)).with_hint(hint));
+        let errors = failure::tail(&cx.secrets.mask(stderr));
+        if cx.result_use == ResultUse::Content {
+            let hint = "a later step would write the empty result: fix the error, or add `2>/dev/null` to the command if this is valid";
+            return Err(Failure::last(text).with_output(errors).with_hint(hint));
+        }
+        warn_in_step(format!("{text}: {}", errors.trim().lines().last().unwrap_or_default()));
     }
     if masked.len() > LARGEST {
         let text = format!("the output is {} bytes, but a result is limited to {LARGEST}", masked.len());
@@ -63,16 +63,21 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     // A single line is a value, such as a version. Later commands need it without its colours and its newline.
     let lines: Vec<&str> =
         masked.lines().filter(|line| !failure::printable(line).trim().is_empty()).collect();
-    if lines.len() <= 1 {
-        let columns: Vec<String> = lines.concat().split('\t').map(failure::printable).collect();
-        // A colour inside a secret has hidden it from the first masking.
-        return Ok(shown(cx, Output { stdout: columns.join("\t"), ..Output::default() }).stdout);
+    let is_value = lines.len() <= 1;
+    let mut result = masked.clone();
+    if is_value {
+        result = lines.concat().split('\t').map(failure::printable).collect::<Vec<_>>().join("\t");
     }
-    if masked != printed {
+
+    // A color inside a secret has hidden it from the first masking.
+    let stored = shown(cx, Output { stdout: result.clone(), ..Output::default() }).stdout;
+    let has_secret = masked != printed || stored != result;
+    if has_secret && (!is_value || cx.result_use != ResultUse::Condition) {
         let text = "the output contains a secret, which kup never stores in a result";
-        return Err(Failure::last(text).with_hint("redirect the output to a file, or filter out the secret"));
+        let hint = "use `read secret`, and pass it on with `secret=` or `stdin=`; or filter out the secret";
+        return Err(Failure::last(text).with_hint(hint));
     }
-    Ok(masked)
+    Ok(stored)
 }
 
 #[cfg(test)]
@@ -91,20 +96,6 @@ mod tests {
         assert_eq!(result(file, true).as_deref(), Ok(file));
         let longest = "a\n".repeat(LARGEST / 2);
         assert_eq!(result(&longest, true), Ok(longest));
-    }
-
-    #[tokio::test]
-    async fn an_empty_result_with_an_error_fails_only_if_a_step_uses_it() {
-        for (stdout, stderr, gives, fails) in [
-            ("\n", "failed to load TOML\n", true, true),
-            ("", "Created symlink\n", false, false),
-            ("a", "deprecated\n", true, false),
-            ("", "sudo: unable to resolve host w1\n", true, false),
-        ] {
-            let cx = Context { gives, ..Fixture::default().step(&[]) };
-            let output = Output { code: 0, stdout: stdout.into(), stderr: stderr.into() };
-            assert_eq!(of(&cx, output).is_err(), fails, "{stderr}");
-        }
     }
 
     #[tokio::test]

@@ -136,6 +136,7 @@ impl Case {
             timeout: Duration::from_millis(self.options.timeout),
             long: false,
             gives: false,
+            result_use: Default::default(),
             again: false,
             has_new_settings: false,
             has_backups: true,

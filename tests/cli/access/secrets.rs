@@ -191,7 +191,7 @@ const TELL: &str = r#"playbook "Tell" { hosts "HOST" }
 param token: secret = env("TOKEN")
 stage one {
   let answer = tell token url="http://HOST/a"
-  run command "echo '${answer}' >> FILE" on=local { allow undo-or-say-so "it only says so" }
+  require (answer != "") "got ${answer}"
   wrong address token { retry 1 backoff 1s..1s }
 }
 task tell (token: secret; url: string) script """
@@ -206,8 +206,7 @@ on failure { pause "look" }
 "#;
 
 fn tell(kup: Kup, host: &str) -> Kup {
-    let said = kup.path("said.txt").display().to_string();
-    kup.with("tell.kup", TELL.replace("HOST", host).replace("FILE", &said))
+    kup.with("tell.kup", TELL.replace("HOST", host))
 }
 
 #[test]
@@ -232,7 +231,6 @@ fn a_script_can_send_a_secret_only_to_listed_hosts() {
         ),
         "{why}"
     );
-    assert!(!fs::read_to_string(kup.path("said.txt")).unwrap().contains("canary"));
     let shown = ["status", "report", "why"].map(|line| kup.run(line).exits(0));
     seen(&kup, &[&ran]);
     seen(&kup, &shown.iter().collect::<Vec<_>>());

@@ -1,6 +1,7 @@
 //! Playbooks and extensions that users write.
 
 mod before_after;
+mod doubtful_results;
 mod extensions;
 mod hooks;
 mod http_requests;

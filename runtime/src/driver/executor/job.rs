@@ -51,7 +51,8 @@ impl Executor {
             cx.session = session;
         }
         let timeout = Duration::from_millis(step.timeout);
-        Ok(Job { action, cx: Context { gives: step.gives.is_some(), timeout, ..cx } })
+        let result_use = self.result_uses[id.0 as usize];
+        Ok(Job { action, cx: Context { gives: step.gives.is_some(), result_use, timeout, ..cx } })
     }
 
     /// Returns the job of a step that is not part of the graph: one of an `undo` block, a hook or a question.
@@ -104,6 +105,7 @@ impl Executor {
             timeout: Duration::MAX,
             long,
             gives: false,
+            result_use: Default::default(),
             again,
             has_new_settings,
             has_backups: self.has_backups,

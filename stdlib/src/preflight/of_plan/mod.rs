@@ -83,6 +83,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         timeout: Duration::ZERO,
         long: false,
         gives: false,
+        result_use: Default::default(),
         again: false,
         has_new_settings: false,
         has_backups: true,
