@@ -180,3 +180,12 @@ async fn files_that_kup_0_6_has_kept_are_restored() {
         assert_eq!(texts, ["original\n", "old\n", "missing", "old\n"]);
     }
 }
+
+#[tokio::test]
+async fn an_edit_by_a_command_that_keeps_another_file_is_no_conflict() {
+    let Some(run) = Run::with(&["a", "b"]) else { return };
+    run.command("edit", "echo new > a", &["a"]).await.unwrap();
+    run.command("more", "echo more | tee a b", &["b"]).await.unwrap();
+    run.undo(&["a"], false).await.unwrap();
+    assert_eq!(run.text("a"), "old\n");
+}

@@ -117,7 +117,8 @@ impl Backup {
     /// Restores the files, and removes the backup. After a conflict it has changed nothing.
     pub(super) async fn restore(self, cx: &Context, host: &Host) -> Result<()> {
         let now = self.states(host).await?;
-        let (changed, edited) = self.compare(cx, host, &now).await?;
+        let own = OwnEdits::read(cx, host).await?;
+        let (changed, edited) = self.compare(host, &own, &now);
         if self.after.is_some() && !edited.is_empty() && !cx.again {
             return Err(self.conflict(cx, host, &edited, &now));
         }
@@ -130,8 +131,11 @@ impl Backup {
             }
         }
 
-        for path in &edited {
-            if now.get(path).is_some_and(|state| !state.is_directory()) {
+        for path in &changed {
+            let is_as_left = self.after.as_ref().is_some_and(|after| after.get(path) == now.get(path));
+            let is_edited = edited.contains(path);
+            let needs_copy = is_edited || (own.uncertain.contains(path) && !is_as_left);
+            if needs_copy && now.get(path).is_some_and(|state| !state.is_directory()) {
                 self.save_edit(host, path).await?;
             }
         }
@@ -150,12 +154,11 @@ impl Backup {
     }
 
     /// Returns the paths to restore, and those among them that someone else may have edited.
-    async fn compare(&self, cx: &Context, host: &Host, now: &States) -> Result<(Vec<String>, Vec<String>)> {
+    fn compare(&self, host: &Host, own: &OwnEdits, now: &States) -> (Vec<String>, Vec<String>) {
         let mut paths = differences(&self.before, now);
         paths.retain(|path| !(file::is_copy(path) && now.contains_key(path)));
-        let Some(after) = &self.after else { return Ok((paths.clone(), paths)) };
+        let Some(after) = &self.after else { return (paths.clone(), paths) };
 
-        let own = OwnEdits::read(cx, host).await?;
         let mut changed = Vec::new();
         let mut edited = Vec::new();
         let mut untouched = Vec::new();
@@ -177,7 +180,7 @@ impl Backup {
                 host.name
             ));
         }
-        Ok((changed, edited))
+        (changed, edited)
     }
 
     /// Returns the failure for files that were edited after the step. It shows no content, because the journal stores it.

@@ -1,7 +1,10 @@
-//! Separates a run's edits from those of other people. A playbook may write a file, and then change it with a command that has no
-//! `keeps`. The undo does not treat that as a conflict.
+//! Separates a run's edits from those of other people. A playbook may write a file, and then change it with a command that does not
+//! keep it. The undo does not treat that as a conflict.
 //!
-//! An edit is missed if its command is `long` or interrupted. The undo then stops, which is the safe side.
+//! Someone else may edit a file while a `long` command runs, or before kup sees its end, so the undo saves a copy of such a file.
+//! An edit is missed if kup never sees its command end. The undo then stops, which is the safe side.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -15,6 +18,19 @@ pub(super) struct OwnEdits {
     paths: Vec<String>,
     /// Each edit, as a path with its old and new state.
     edits: Vec<(String, Option<State>, Option<State>)>,
+    /// The files before each unfinished `long` command, by step.
+    #[serde(default)]
+    running: BTreeMap<String, Before>,
+    /// The files that changed during a `long` command.
+    #[serde(default)]
+    pub(super) uncertain: BTreeSet<String>,
+}
+
+/// The watched files before a command.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Before {
+    paths: Vec<String>,
+    states: States,
 }
 
 impl OwnEdits {
@@ -32,21 +48,48 @@ impl OwnEdits {
         host_notes::write(host, &note_name(cx), &own).await
     }
 
-    /// Reads the states of the watched files.
-    pub(super) async fn states(&self, host: &Host) -> Result<States> {
-        file_states::read(host, &self.paths).await
+    /// Reads the states of the watched files before a command.
+    pub(super) async fn before(cx: &Context, host: &Host) -> Result<Before> {
+        // The read costs a round trip, which doubles the time of a short command.
+        if !cx.has_backups {
+            return Ok(Before::default());
+        }
+        let paths = OwnEdits::read(cx, host).await?.paths;
+        Ok(Before { states: file_states::read(host, &paths).await?, paths })
     }
 
-    /// Records what a command has changed since `old`.
-    pub(super) async fn record(mut self, cx: &Context, host: &Host, mut old: States) -> Result<()> {
-        let mut new = self.states(host).await?;
-        if new == old {
+    /// Stores these states on the host, because another kup process may see a `long` command end.
+    pub(super) async fn store(cx: &Context, host: &Host, before: Before) -> Result<()> {
+        if before.paths.is_empty() {
+            return Ok(());
+        }
+        let mut own = OwnEdits::read(cx, host).await?;
+        // After a resume, the command may already be running.
+        own.running.entry(cx.key.clone()).or_insert(before);
+        host_notes::write(host, &note_name(cx), &own).await
+    }
+
+    /// Records what a command has changed since `before`, or since the stored states.
+    pub(super) async fn record(cx: &Context, host: &Host, before: Option<Before>) -> Result<()> {
+        if !cx.has_backups || before.as_ref().is_some_and(|before| before.paths.is_empty()) {
+            return Ok(());
+        }
+        let mut own = OwnEdits::read(cx, host).await?;
+        let stored = own.running.remove(&cx.key);
+        let is_long = stored.is_some();
+        let Some(Before { paths, states: mut old }) = stored.or(before) else { return Ok(()) };
+
+        let mut new = file_states::read(host, &paths).await?;
+        if new == old && !is_long {
             return Ok(());
         }
         for path in file_states::differences(&old, &new) {
-            self.edits.push((path.clone(), old.remove(&path), new.remove(&path)));
+            own.edits.push((path.clone(), old.remove(&path), new.remove(&path)));
+            if is_long {
+                own.uncertain.insert(path);
+            }
         }
-        host_notes::write(host, &note_name(cx), &self).await
+        host_notes::write(host, &note_name(cx), &own).await
     }
 
     /// Returns whether two states of a file are equal, or the run's own edits lead from the first to the second.

@@ -6,7 +6,7 @@
 
 use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
-use crate::commands::own_edits::OwnEdits;
+use crate::commands::own_edits::{Before, OwnEdits};
 use crate::commands::{host_notes, kept_files, read_secret, reading_line, result};
 use crate::host::background::Unit;
 use crate::host::{FOLDER, unit_log};
@@ -47,22 +47,18 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
         }
         command.stdin = content.into_bytes();
     }
+
+    let before = OwnEdits::before(cx, host).await.or_log().unwrap_or_default();
     if detached {
+        OwnEdits::store(cx, host, before).await.or_log();
         return start_detached(cx, host, command).await;
     }
 
-    // A command with `keeps` undoes its own edits. The read costs a round trip, which doubles the time of a short command.
-    let reports_edits = cx.has_backups && !kept_files::has_any(cx);
-    let own = if reports_edits { OwnEdits::read(cx, host).await? } else { OwnEdits::default() };
-    let old = own.states(host).await.or_log();
     let output = match run(cx, host, command).await? {
         OnceOutput::Ran(output) => output,
         OnceOutput::StartedBefore(text) => return earlier_result(cx, host, Marker::of(&text)),
     };
-    if let Some(old) = old {
-        own.record(cx, host, old).await.or_log();
-    }
-    ended(cx, host, output).await
+    ended(cx, host, output, Some(before)).await
 }
 
 /// Runs a command to its end, unless its marker forbids this.
@@ -133,14 +129,15 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress>
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
     match background::poll(cx, &host, handle, WHAT).await? {
-        Unit::Ended(output) => ended(cx, &host, output).await,
+        Unit::Ended(output) => ended(cx, &host, output, None).await,
         Unit::Runs(_) if result::is_sensitive(cx) => Ok(background::started(cx, handle, &host, WHAT)),
         unit @ (Unit::Runs(_) | Unit::Away) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
     }
 }
 
-async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
+async fn ended(cx: &Context, host: &Host, output: Output, before: Option<Before>) -> Result<Progress> {
     unit_log::log_failed_jobs(host, &output);
+    OwnEdits::record(cx, host, before).await.or_log();
 
     // Without this note, the undo saves a copy of each file that it replaces.
     let has_failed = !output.ok();

@@ -364,3 +364,15 @@ fn the_file_of_kubeadm_init_is_accepted_with_a_warning() {
     let plan = Kup::new().with("k.yaml", file).run("plan std/kubeadm-config --set from=k.yaml --sim");
     plan.exits(0).prints("kup ignores the InitConfiguration");
 }
+
+#[test]
+fn a_rollback_passes_the_edit_of_a_long_command_and_saves_a_copy() {
+    for end in ["true", "false"] {
+        let kup = with_lane(&format!(
+            "write file \"/etc/a\" text=\"a\"\n\
+             run command \"echo b >> /etc/a; {end}\" {{\nlong\nundo {{ run command \"true\" }}\n}}"
+        ));
+        kup.run("run p.kup --sim c.toml --yes");
+        kup.run("rollback --yes").exits(0).prints("saved as /etc/.a.kup-edited-1");
+    }
+}
