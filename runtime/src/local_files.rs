@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use dsl::program::Kind;
 use dsl::value::Value;
@@ -17,8 +19,11 @@ use crate::action::Actions;
 use crate::action::Arguments;
 use crate::file;
 
-/// The maximum size of a written file in bytes. kup holds it in memory for each node.
-pub const MAX_SIZE: usize = 64 << 20;
+/// The maximum size of a template or an edited file, which kup holds in memory for each node. It streams larger copies.
+pub const MAX_IN_MEMORY: u64 = 64 << 20;
+
+/// The maximum size of a copied file. Hashing a larger one, such as a disk that was named by mistake, would stall the plan.
+pub const MAX_COPY: u64 = 16 << 30;
 
 /// Returns the hashes of the files that a plan reads. A missing file has none, because an earlier step may write it.
 pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTreeMap<String, String> {
@@ -43,7 +48,7 @@ pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTr
         for value in step.args.values() {
             if let Value::Path(path) = value
                 && let Ok(file) = local_path(playbook_dir, path)
-                && fs::metadata(file).is_ok_and(|about| about.len() > MAX_SIZE as u64)
+                && fs::metadata(file).is_ok_and(|about| about.len() > MAX_COPY)
             {
                 paths.remove(path.as_str());
             }
@@ -89,9 +94,31 @@ pub(crate) fn must_be_same(files: &LocalFiles, playbook_dir: &Path, args: &Argum
 }
 
 fn hash(playbook_dir: &Path, path: &str) -> Option<String> {
-    let mut hash = Sha256::default();
-    add(&mut hash, &local_path(playbook_dir, path).ok()?, &mut HashSet::new()).ok()?;
-    Some(hash.hex())
+    checksum(&local_path(playbook_dir, path).ok()?).ok()
+}
+
+/// Returns the SHA-256 checksum of a file or a directory. A large file is read once for all nodes, unless it changes.
+pub fn checksum(path: &Path) -> io::Result<String> {
+    /// The device, the inode, the size and the change time.
+    type Version = (u64, u64, u64, i64, i64);
+    static LARGE: Mutex<BTreeMap<Version, String>> = Mutex::new(BTreeMap::new());
+
+    let compute = || {
+        let mut hash = Sha256::default();
+        add(&mut hash, path, &mut HashSet::new())?;
+        Ok(hash.hex())
+    };
+    let about = fs::metadata(path)?;
+    if !about.is_file() || about.len() <= MAX_IN_MEMORY {
+        return compute();
+    }
+
+    let version = (about.dev(), about.ino(), about.len(), about.ctime(), about.ctime_nsec());
+    let mut known = LARGE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(checksum) = known.get(&version) {
+        return Ok(checksum.clone());
+    }
+    Ok(known.entry(version).or_insert(compute()?).clone())
 }
 
 /// Adds the content of a file or a folder to a hash. `seen` has the folders so far, because links can form a cycle.

@@ -75,6 +75,13 @@ pub trait Shell: Send + Sync {
     /// Replaces a file atomically as root. `mode` is the same as for `chmod`.
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError>;
 
+    /// Like [`Shell::write`], but with the content of a local file. The real shells stream it, so after an error, `path` can be
+    /// incomplete.
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        let content = crate::file::read(from).map_err(|error| ShellError::unreadable(from, &error))?;
+        self.write(path, &content, mode).await
+    }
+
     /// Copies a file from the shell's host, where it is read as root, to a new file on the local host. The
     /// new file has mode 0600, and is synced and then renamed into place. With an encryption, the unencrypted
     /// content is never stored on the local host. Returns the size of the new file in bytes.
@@ -232,6 +239,13 @@ pub enum ShellError {
     /// The port refuses the operation, for example a change while planning, or a file that cannot be written.
     #[error("{0}")]
     Refused(String),
+}
+
+impl ShellError {
+    /// Returns the error for a local file that cannot be read.
+    pub fn unreadable(path: &Path, error: &io::Error) -> ShellError {
+        ShellError::Refused(format!("cannot read `{}`: {error}", path.display()))
+    }
 }
 
 /// A clock. The real one is that of the system. The simulated one jumps to the next deadline when all tasks are idle.

@@ -307,6 +307,26 @@ impl RecordingShell {
     fn trace_command(&self, start: Instant, command: &Command, outcome: impl FnOnce() -> String) {
         self.trace(start, || format!("{}: {}", self.sent(command).command.replace('\n', "\\n"), outcome()));
     }
+
+    async fn record_write(
+        &self,
+        path: &str,
+        mode: u32,
+        write: impl Future<Output = Result<(), ShellError>>,
+    ) -> Result<(), ShellError> {
+        let line = format!("write {} (mode {mode:o})", quoted(&cleaned(&self.recorder.session, path)));
+        let sent = Sent { root: self.ssh.is_some(), ..self.recorder.of_shell(self.ssh.as_deref(), line) };
+        let open = Open::new(&self.recorder, Some(sent));
+        let start = Instant::now();
+        let ended = write.await;
+
+        self.trace(start, || format!("write {path}: {}", outcome(&ended, |()| "done".to_string())));
+        match &ended {
+            Ok(()) => open.end(SentResult::Ok, None),
+            Err(error) => open.failed(error),
+        }
+        ended
+    }
 }
 
 fn exit_code(output: &Output) -> String {
@@ -344,18 +364,11 @@ impl Shell for RecordingShell {
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        let line = format!("write {} (mode {mode:o})", quoted(&cleaned(&self.recorder.session, path)));
-        let sent = Sent { root: self.ssh.is_some(), ..self.recorder.of_shell(self.ssh.as_deref(), line) };
-        let open = Open::new(&self.recorder, Some(sent));
-        let start = Instant::now();
-        let ended = self.inner.write(path, content, mode).await;
+        self.record_write(path, mode, self.inner.write(path, content, mode)).await
+    }
 
-        self.trace(start, || format!("write {path}: {}", outcome(&ended, |()| "done".to_string())));
-        match &ended {
-            Ok(()) => open.end(SentResult::Ok, None),
-            Err(error) => open.failed(error),
-        }
-        ended
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        self.record_write(path, mode, self.inner.upload(from, path, mode)).await
     }
 
     async fn fetch(

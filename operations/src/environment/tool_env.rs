@@ -118,6 +118,10 @@ impl Shell for ToolEnv {
         self.shells.here().write(path, content, mode).await
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        self.shells.here().upload(from, path, mode).await
+    }
+
     async fn fetch(
         &self,
         path: &str,

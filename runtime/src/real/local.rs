@@ -77,6 +77,13 @@ impl Shell for Local {
         part.commit(mode).await.map(drop)
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        let source = File::open(from).await.map_err(refused("read", from))?;
+        let mut part = Part::create(Path::new(path), None).await?;
+        part.copy(source).await.map_err(refused("write", Path::new(path)))?;
+        part.commit(mode).await.map(drop)
+    }
+
     async fn fetch(
         &self,
         path: &str,

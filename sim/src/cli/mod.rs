@@ -69,8 +69,14 @@ pub(crate) fn lines(items: impl IntoIterator<Item = impl Display>) -> String {
     items.into_iter().map(|item| format!("{item}\n")).collect()
 }
 
+/// The start of a file that represents a large one. The checksum of the original follows.
+pub(crate) const STAND_IN: &[u8] = b"\0sha256:";
+
 /// Returns the SHA-256 checksum of a content in hexadecimal digits.
 pub(crate) fn sha256(content: impl AsRef<[u8]>) -> String {
+    if let Some(checksum) = content.as_ref().strip_prefix(STAND_IN) {
+        return String::from_utf8_lossy(checksum).into_owned();
+    }
     hex(&Sha256::digest(content))
 }
 

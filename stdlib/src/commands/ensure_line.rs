@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use regex::bytes::Regex;
 
 use crate::commands::file::{self, Attributes, File};
-use crate::commands::replace_file;
+use crate::commands::replace_file::{self, Content};
 use crate::verb::*;
 
 pub(super) struct EnsureLine;
@@ -30,7 +30,7 @@ impl Action for EnsureLine {
         let _guard = lock_of(cx, &file).lock_owned().await;
         if let Some((old, content)) = edit(cx, &file).await? {
             let mode = old.as_ref().map_or(0o644, |old| old.mode);
-            replace_file::replace(cx, &file, old.is_some(), &content, mode).await?;
+            replace_file::replace(cx, &file, old.is_some(), &Content::Bytes(content), mode).await?;
         }
         Ok(Progress::Done(Value::None))
     }
@@ -42,7 +42,7 @@ impl Action for EnsureLine {
     async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
         let file = File::at(cx, args::text(cx, "path")?)?;
         let Some((old, content)) = edit(cx, &file).await? else { return Ok(Vec::new()) };
-        Ok(vec![replace_file::preview(&file, old.as_ref(), content).await?])
+        Ok(vec![replace_file::preview(&file, old.as_ref(), Content::Bytes(content)).await?])
     }
 }
 

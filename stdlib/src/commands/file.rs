@@ -1,6 +1,6 @@
 //! A file of the user on a host.
 
-use runtime::local_files::MAX_SIZE;
+use runtime::local_files::MAX_IN_MEMORY;
 
 use crate::host::hash;
 use crate::verb::*;
@@ -93,13 +93,13 @@ pub(super) fn not_a_full_path(path: &str) -> Failure {
         .for_certain()
 }
 
-/// Fails if a file is too large to write.
+/// Fails if a file is too large to edit.
 pub(super) fn expect_size(path: &str, size: usize) -> Result<()> {
-    if size <= MAX_SIZE {
+    if size as u64 <= MAX_IN_MEMORY {
         return Ok(());
     }
-    let text = format!("{path} exceeds the {} MiB limit for files that kup writes", MAX_SIZE >> 20);
-    let hint = "download or edit it on the node with `run command`, and list it in `keeps`";
+    let text = format!("{path} exceeds the {} MiB limit for templates and edited files", MAX_IN_MEMORY >> 20);
+    let hint = "edit it on the node with `run command`, and list it in `keeps`";
     Err(Failure::last(text).with_hint(hint).for_certain())
 }
 

@@ -1,12 +1,35 @@
 //! Replaces the content of one file, and undoes this. The new file takes the place of the old one in a single step, so no program
 //! reads half of it.
 
+use std::path::PathBuf;
+
 use runtime::preview::MAX_SIZE;
 
 use crate::commands::backup::Backup;
 use crate::commands::file::{self, Attributes, File, backup_id, beside};
 use crate::commands::file_states;
+use crate::host::hash;
 use crate::verb::*;
+
+/// The new content of a file.
+#[derive(Debug, PartialEq)]
+pub(super) enum Content {
+    Bytes(Vec<u8>),
+    /// A local file that is too large for the memory.
+    Large {
+        source: PathBuf,
+        checksum: String,
+    },
+}
+
+impl Content {
+    pub(super) fn checksum(&self) -> String {
+        match self {
+            Content::Bytes(bytes) => hash::of(bytes),
+            Content::Large { checksum, .. } => checksum.clone(),
+        }
+    }
+}
 
 /// Returns what an undo must know about a file before its change.
 pub(super) async fn undo_state(file: &File<'_>, exists: bool) -> Result<Value> {
@@ -22,7 +45,7 @@ pub(super) async fn replace(
     cx: &Context,
     file: &File<'_>,
     exists: bool,
-    content: &[u8],
+    content: &Content,
     mode: u32,
 ) -> Result<()> {
     let host = &file.host;
@@ -45,7 +68,11 @@ pub(super) async fn replace(
     };
 
     let part = part_of(cx, file);
-    host.shell.write(&part, content, 0o600).await.map_err(|error| failure::shell(&error))?;
+    let written = match content {
+        Content::Bytes(bytes) => host.shell.write(&part, bytes, 0o600).await,
+        Content::Large { source, .. } => host.shell.upload(source, &part, 0o600).await,
+    };
+    written.map_err(|error| failure::shell(&error))?;
     if let Some(owner) = args::optional_text(cx, "owner") {
         file::change(host, &["chown", owner, &part]).await?;
     } else if exists {
@@ -56,6 +83,15 @@ pub(super) async fn replace(
 
     // The note has the new state before the file does, so that a crash leaves no doubt.
     let new = file_states::read(host, std::slice::from_ref(&part)).await?;
+    if let Content::Large { source, checksum } = content
+        && new.values().any(|state| state.hash != *checksum)
+    {
+        return Err(Failure::transient(format!(
+            "{} changed while it was copied to {}",
+            source.display(),
+            host.name
+        )));
+    }
     backup.after = Some(new.into_values().map(|state| (file.path.to_string(), state)).collect());
     backup.save(host).await?;
     file.put(&part).await
@@ -109,11 +145,14 @@ fn part_of(cx: &Context, file: &File<'_>) -> String {
 }
 
 /// Returns the old and the new content of a file, if both are short texts.
-pub(super) async fn preview(file: &File<'_>, old: Option<&Attributes>, new: Vec<u8>) -> Result<Preview> {
+pub(super) async fn preview(file: &File<'_>, old: Option<&Attributes>, new: Content) -> Result<Preview> {
     let empty = Preview { subject: file.path.to_string(), ..Preview::default() };
-    if new.len() > MAX_SIZE || old.is_some_and(|old| old.size > MAX_SIZE) {
-        return Ok(Preview { note: Some("the file is too large for a diff".to_string()), ..empty });
-    }
+    let new = match new {
+        Content::Bytes(new) if new.len() <= MAX_SIZE && old.is_none_or(|old| old.size <= MAX_SIZE) => new,
+        Content::Bytes(_) | Content::Large { .. } => {
+            return Ok(Preview { note: Some("the file is too large for a diff".to_string()), ..empty });
+        }
+    };
 
     let old = file.read().await?;
     let as_text = |bytes: Vec<u8>| String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));

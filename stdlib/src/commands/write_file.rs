@@ -1,10 +1,13 @@
 //! `write file`: writes a file on a host.
 
+use std::path::PathBuf;
+
+use runtime::local_files::{self, MAX_COPY, MAX_IN_MEMORY};
 use runtime::secret::MASK;
 
 use crate::commands::file::{self, Attributes, File};
+use crate::commands::replace_file::Content;
 use crate::commands::{read_secret, replace_file, template};
-use crate::host::hash;
 use crate::verb::*;
 
 pub(crate) struct WriteFile;
@@ -27,7 +30,7 @@ impl Action for WriteFile {
         let before = replace_file::undo_state(&file, old.is_some()).await?;
         let Some(old) = old else { return Ok(needs_with("no file", "", before)) };
         let Some(content) = content else { return Ok(needs_with("", "", before)) };
-        if file.hash().await? != hash::of(&content) {
+        if file.hash().await? != content.checksum() {
             return Ok(needs_with("different content", "", before));
         }
         let has_owner = owner.is_none_or(|(user, group)| old.belongs_to(user, group));
@@ -91,11 +94,11 @@ fn is_secret(cx: &Context) -> bool {
 }
 
 fn named_secrets(cx: &Context) -> &[Value] {
-    cx.args.get("secrets").map(runtime::local_files::items).unwrap_or_default()
+    cx.args.get("secrets").map(local_files::items).unwrap_or_default()
 }
 
 /// Returns the content that the file should have.
-async fn content(cx: &Context, secrets: Secrets) -> Result<Vec<u8>> {
+async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
     let from = args::optional_text(cx, "from");
     let text = args::optional_text(cx, "text");
     let secret = cx.args.get("secret");
@@ -103,11 +106,17 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Vec<u8>> {
     match (from, text, matches!(secret, Some(Value::Secret(_)))) {
         (Some(_), None, false) => {}
         // Without values, `${NAME}` is meant for the program that reads the file.
-        (None, Some(text), false) if values.is_empty() => return Ok(text.replace("$${", "${").into_bytes()),
+        (None, Some(text), false) if values.is_empty() => {
+            return Ok(Content::Bytes(text.replace("$${", "${").into_bytes()));
+        }
         (None, Some(text), false) => return fill("`text`", text, &values, "\\$"),
-        (None, None, true) if values.is_empty() && secrets == Secrets::Masked => return Ok(MASK.into()),
+        (None, None, true) if values.is_empty() && secrets == Secrets::Masked => {
+            return Ok(Content::Bytes(MASK.into()));
+        }
         (None, None, true) if values.is_empty() => {
-            return Ok(read_secret::reveal(cx, secret).await?.unwrap_or_default().into_bytes());
+            return Ok(Content::Bytes(
+                read_secret::reveal(cx, secret).await?.unwrap_or_default().into_bytes(),
+            ));
         }
         _ => {
             let hint = "use one of `from`, `text` and `secret`; for secrets in a template, use `secrets={ name: \"TOKEN\", value: token }`";
@@ -117,13 +126,30 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Vec<u8>> {
 
     let path = args::path(cx, "from")?.display().to_string();
     let missing = || document::missing(&path, "paths are relative to the playbook's directory");
-    // A huge file must not fill the memory first.
-    file::expect_size(&path, std::fs::metadata(&path).map_or(0, |about| about.len() as usize))?;
+    let size = std::fs::metadata(&path).map_or(0, |about| about.len());
+    if values.is_empty() && size > MAX_IN_MEMORY {
+        return large_content(&path, size).await;
+    }
+    file::expect_size(&path, size as usize)?;
     if values.is_empty() {
         let bytes = Host::here(cx).shell.read(&path).await.map_err(|error| failure::shell(&error))?;
-        return bytes.ok_or_else(missing);
+        return bytes.map(Content::Bytes).ok_or_else(missing);
     }
     fill(&path, &document::read(cx, &path).await?.ok_or_else(missing)?, &values, "$")
+}
+
+async fn large_content(path: &str, size: u64) -> Result<Content> {
+    if size > MAX_COPY {
+        let text = format!("{path} exceeds the {} GiB limit for copied files", MAX_COPY >> 30);
+        return Err(Failure::last(text)
+            .with_hint("copy it with rsync, in a `run command` with `on=local`")
+            .for_certain());
+    }
+
+    let source = PathBuf::from(path);
+    let read = move || local_files::checksum(&source).map(|checksum| Content::Large { source, checksum });
+    let content = tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other).flatten();
+    content.map_err(|error| Failure::last(format!("cannot read `{path}`: {error}")))
 }
 
 /// Returns the values and the secrets of a template, each as `NAME=value`.
@@ -148,8 +174,8 @@ async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
 }
 
 /// Replaces the names in a text by their values. `dollar` is how the user writes a `$` before a `{` in this place.
-fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<Vec<u8>> {
-    template::fill(text, values).map(String::into_bytes).map_err(|why| {
+fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<Content> {
+    template::fill(text, values).map(|text| Content::Bytes(text.into_bytes())).map_err(|why| {
         let hint = format!("`values=\"PORT=80\"` replaces `{dollar}{{PORT}}`; to keep it in the file, write `${dollar}{{PORT}}`");
         Failure::last(format!("{place}: {why}")).with_hint(hint).for_certain()
     })
@@ -321,16 +347,25 @@ mod tests {
     fn a_text_without_values_keeps_its_variables() {
         on_host(|cluster| async move {
             let cx = step(&cluster, &[("text", text("${ARGS} $${MORE}"))]);
-            assert_eq!(content(&cx, Secrets::Revealed).await.unwrap(), b"${ARGS} ${MORE}");
+            assert_eq!(
+                content(&cx, Secrets::Revealed).await.unwrap(),
+                Content::Bytes(b"${ARGS} ${MORE}".into())
+            );
         });
     }
 
     #[test]
-    fn a_huge_file_is_refused() {
+    fn a_huge_template_is_refused() {
         on_host(|cluster| async move {
             let huge = tempfile::NamedTempFile::new().unwrap();
             huge.as_file().set_len(200 << 20).unwrap();
-            let cx = step(&cluster, &[("from", Value::Path(huge.path().display().to_string()))]);
+            let cx = step(
+                &cluster,
+                &[
+                    ("from", Value::Path(huge.path().display().to_string())),
+                    ("values", Value::List(vec![text("A=1")])),
+                ],
+            );
             let failure = WriteFile.check(&cx).await.unwrap_err();
             assert!(failure.certain && failure.message.contains("exceeds the 64 MiB limit"), "{failure:?}");
         });

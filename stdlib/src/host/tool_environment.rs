@@ -82,6 +82,10 @@ impl Shell for ToolEnvironment {
         self.shell.write(path, content, mode).await
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        self.shell.upload(from, path, mode).await
+    }
+
     async fn fetch(&self, path: &str, into: &Path, with: Option<&dyn Encryption>) -> Result<u64, ShellError> {
         self.shell.fetch(path, into, with).await
     }

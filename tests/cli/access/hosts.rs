@@ -325,3 +325,20 @@ fn kup_raises_its_limit_for_open_files_when_there_are_many_hosts() {
     let line = format!("ulimit -Sn 64 && exec {} run up.kup --yes {OPTIONS}", binary());
     kup.output(Command::new("sh").args(["-c", &line])).exits(0);
 }
+
+#[test]
+fn a_large_file_is_copied_once() {
+    let text =
+        "playbook \"P\"\nstage s { each node in nodes { write file \"HERE/copy\" from=\"./large\" } }\n";
+    let content = b"kubeadm\0".repeat(9 << 20);
+    let kup = with_playbook(Kup::new().with("large", &content), "p.kup", text);
+    let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
+
+    run(&kup, "p.kup").exits(0);
+    assert!(fs::read(kup.path("copy")).unwrap() == content);
+
+    let modified = || fs::metadata(kup.path("copy")).unwrap().modified().unwrap();
+    let first = modified();
+    run(&kup, "p.kup").exits(0);
+    assert_eq!(modified(), first);
+}

@@ -226,7 +226,7 @@ fn an_undo_that_uses_its_own_result_gets_a_hint() {
 fn a_huge_source_is_refused_without_being_read() {
     let kup = with_lane(r#"write file "/etc/a" from="./huge""#);
     std::fs::File::create(kup.path("huge")).unwrap().set_len(500 << 30).unwrap();
-    kup.run("plan p.kup --sim hosts:a").exits(4).says("exceeds the 64 MiB limit");
+    kup.run("plan p.kup --sim hosts:a").exits(4).says("exceeds the 16 GiB limit");
 }
 
 #[test]

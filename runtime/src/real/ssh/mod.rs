@@ -26,7 +26,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 use self::bastion::{Bastions, Refusal};
-use self::connection::{Connection, SshError, no_exit_code};
+use self::connection::{Connection, Input, SshError, no_exit_code};
 use self::control_master::{IDLE_TIMEOUT, SshTarget};
 use self::fence::Fence;
 use self::login_gate::LoginGate;
@@ -339,6 +339,22 @@ impl SshShell {
         fence::accepted(&self.name, output)
     }
 
+    /// Runs a command whose input or output can be too large for the memory.
+    async fn stream(
+        &self,
+        command: &Command,
+        stdin: Input<'_>,
+        file: Option<&mut Part>,
+    ) -> Result<RawOutput, ShellError> {
+        let command = self.fenced(command)?;
+        let _channel = self.channels.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
+        let (connection, _) = self.connection(None).await?;
+        let (is_root, sudo) = self.login(&connection, command.root).await?;
+
+        let output = connection.run_in_channel(Invocation::new(&command, is_root)?, sudo, stdin, file).await;
+        fence::accepted(&self.name, output.map_err(|e| self.error(e))?)
+    }
+
     /// Adds a check to a command that an earlier process of the run must not start.
     fn fenced<'c>(&self, command: &'c Command) -> Result<Cow<'c, Command>, ShellError> {
         let fence = self.shared.fence.lock().unwrap_or_else(PoisonError::into_inner);
@@ -436,6 +452,12 @@ impl Shell for SshShell {
         if code == 0 { Ok(()) } else { Err(failed("write", path, &self.name, &errors)) }
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        let mut source = tokio::fs::File::open(from).await.map_err(|e| ShellError::unreadable(from, &e))?;
+        let (code, _, errors) = self.stream(&quote::replace(path, &[], mode)?, &mut source, None).await?;
+        if code == 0 { Ok(()) } else { Err(failed("write", path, &self.name, &errors)) }
+    }
+
     async fn fetch(
         &self,
         path: &str,
@@ -443,15 +465,7 @@ impl Shell for SshShell {
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
         let mut part = Part::create(into, encryption).await?;
-        let _channel = self.channels.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
-        let (connection, _) = self.connection(None).await?;
-        let (is_root, sudo) = self.login(&connection, true).await?;
-        let cat = Invocation::new(&quote::cat(path)?, is_root)?;
-        match connection
-            .run_in_channel(cat, sudo, &mut tokio::io::empty(), Some(&mut part))
-            .await
-            .map_err(|e| self.error(e))?
-        {
+        match self.stream(&quote::cat(path)?, &mut tokio::io::empty(), Some(&mut part)).await? {
             (0, _, _) => part.commit(0o600).await,
             (quote::MISSING, _, _) => {
                 Err(ShellError::Refused(format!("file not found on {}: `{path}`", self.name)))

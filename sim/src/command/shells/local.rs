@@ -122,6 +122,10 @@ impl Shell for LocalShell {
         Ok(())
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        self.write(path, &super::stand_in(from)?, mode).await
+    }
+
     async fn fetch(
         &self,
         path: &str,

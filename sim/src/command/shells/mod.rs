@@ -10,6 +10,7 @@ use runtime::port::{Encryption, Shell, ShellError, Shells};
 
 use self::local::LocalShell;
 use self::ssh::SshShell;
+use crate::cli::STAND_IN;
 use crate::world::{Shared, lock};
 
 /// The shells of all nodes, and of the computer that runs kup.
@@ -23,6 +24,13 @@ impl Shells for NodeShells {
     fn here(&self) -> Arc<dyn Shell> {
         Arc::new(LocalShell { shared: self.0.clone() })
     }
+}
+
+/// Returns the content that represents an uploaded file. A copy for each node would fill the memory.
+fn stand_in(file: &Path) -> Result<Vec<u8>, ShellError> {
+    let checksum =
+        runtime::local_files::checksum(file).map_err(|error| ShellError::unreadable(file, &error))?;
+    Ok([STAND_IN, checksum.as_bytes()].concat())
 }
 
 /// Saves a fetched file on the computer that runs kup. Returns its size.

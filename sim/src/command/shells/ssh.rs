@@ -150,6 +150,10 @@ impl Shell for SshShell {
         })
     }
 
+    async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
+        self.write(path, &super::stand_in(from)?, mode).await
+    }
+
     async fn fetch(
         &self,
         path: &str,
