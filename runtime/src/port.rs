@@ -165,6 +165,8 @@ pub struct Command {
     pub stdin: Vec<u8>,
     /// Whether its output can contain a secret that kup cannot mask. The logs then omit the output.
     pub sensitive: bool,
+    /// For `systemd-run`: whether the unit gets the umask of the other commands.
+    pub passes_umask: bool,
 }
 
 impl Command {

@@ -83,7 +83,7 @@ async fn run(cx: &Context, host: &Host, command: Command) -> Result<OnceOutput> 
 
 async fn start_detached(cx: &Context, host: &Host, command: Command) -> Result<Progress> {
     // This may fail, so it comes before the marker is written.
-    let command = host.with_proxies(command).await?;
+    let command = Command { passes_umask: true, ..host.with_proxies(command).await? };
     if args::optional_text(cx, "unless").is_none() {
         if let Some(progress) = begun_before(cx, host).await? {
             return Ok(progress);

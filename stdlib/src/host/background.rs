@@ -336,7 +336,7 @@ fn systemd_run(unit: &str, command: &Command) -> Command {
         argv.push("env".to_string());
     }
     argv.extend(command.argv.iter().map(|word| verbatim(word)));
-    Command::change(argv)
+    Command { passes_umask: command.passes_umask, ..Command::change(argv) }
 }
 
 /// Escapes a word so that systemd passes it on unchanged. systemd expands variables in the words of a command, and

@@ -119,3 +119,13 @@ fn a_shell_finds_the_id_of_its_user() {
         assert_eq!(sh.ask(&without_proc, &[]), "\n");
     }
 }
+
+#[test]
+fn a_unit_gets_the_umask_of_the_login_unless_it_is_weaker() {
+    for sh in shells() {
+        for (login, unit) in [("077", "0077"), ("002", "0022")] {
+            let code = format!("umask {login}; {}", script("runtime/src/real/ssh/umask.sh"));
+            assert_eq!(sh.ask(&code, &["echo", "a"]), format!("-p UMask={unit} a\n"));
+        }
+    }
+}

@@ -334,6 +334,7 @@ impl SshShell {
         if powershell::is_command(command) {
             return self.on_windows(&[powershell::line(command)?]).await;
         }
+        let command = if command.passes_umask { &quote::with_umask(command) } else { command };
         let command = self.fenced(command)?;
         let output = self.output(&command, |is_root| Invocation::new(&command, is_root)).await?;
         fence::accepted(&self.name, output)

@@ -241,6 +241,12 @@ pub(super) fn replace(path: &str, content: &[u8], mode: u32) -> Result<Command, 
     Ok(Command { stdin: content.to_vec(), ..command })
 }
 
+/// Lets `systemd-run` pass the umask on to its unit. Only a shell inside sudo knows it.
+pub(super) fn with_umask(command: &Command) -> Command {
+    const UMASK: ShellScript = ShellScript::sh("sh", include_str!("umask.sh"));
+    Command { argv: [UMASK.argv(&[]), command.argv.clone()].concat(), ..command.clone() }
+}
+
 /// Runs a command unless its marker file exists. The first line of the output says whether it ran.
 const ONCE: &str = include_str!("once.sh");
 
