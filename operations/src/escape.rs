@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 
 pub use engine::text::{is_unsafe, shell_word};
-use runtime::address::mask_logins;
+use runtime::credentials::mask;
 
-/// Escapes every character that a terminal could interpret, e.g. as `\x1b`. Line breaks and tabs are kept. Also masks the
-/// logins of addresses, and the passwords in commands.
+/// Escapes every character that a terminal could interpret, e.g. as `\x1b`. Line breaks and tabs are kept. Also masks
+/// credentials.
 pub fn printable(text: &str) -> Cow<'_, str> {
-    let text = mask_logins(text);
+    let text = mask(text);
     if !text.chars().any(is_unsafe) {
         return text;
     }

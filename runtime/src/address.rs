@@ -1,13 +1,11 @@
 //! Addresses such as `https://ann:PASSWORD@mirror.example/path`, which can have a login. This is the only place that finds one.
 //! A parser of URLs is not enough: it rejects a password with `/` or `#`, and the error would quote it.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::Range;
 
-use crate::credentials;
-use crate::secret::MASK;
+use crate::credentials::MASK;
 
 /// The text after the scheme.
 const SEPARATOR: &str = "://";
@@ -97,36 +95,8 @@ pub fn contains_login(text: &str) -> bool {
     logins(text).next().is_some()
 }
 
-/// Masks the login of each address in a text, and the passwords and tokens of commands and queries. JSON stays valid.
-pub fn mask_logins(text: &str) -> Cow<'_, str> {
-    let mut secrets = credentials::positions(text);
-    // This search is fast, and few texts have this character.
-    if text.contains('@') {
-        secrets.extend(logins(text));
-        secrets.sort_by_key(|secret| secret.start);
-    }
-    if secrets.is_empty() {
-        return Cow::Borrowed(text);
-    }
-
-    let mut masked = String::new();
-    let mut done = 0;
-    for secret in secrets {
-        if secret.start >= done {
-            masked.extend([&text[done..secret.start], MASK]);
-        }
-        done = done.max(secret.end);
-    }
-    Cow::Owned(masked + &text[done..])
-}
-
-/// Returns whether a text is a copy of kup's output, with a mask in the place of a password.
-pub fn has_mask(text: &str) -> bool {
-    text.contains(MASK) && mask_logins(&text.replace(MASK, "hidden")) == text
-}
-
 /// Returns the positions of all logins in a text.
-fn logins(text: &str) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn logins(text: &str) -> impl Iterator<Item = Range<usize>> {
     text.match_indices(SEPARATOR).filter_map(move |(at, _)| {
         let start = text[..at].trim_end_matches(|c: char| c.is_ascii_alphabetic()).len();
         let after = at + SEPARATOR.len();
@@ -161,6 +131,7 @@ fn is_placeholder(login: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::credentials::mask;
 
     #[test]
     fn finds_the_host_in_both_families() {
@@ -185,7 +156,7 @@ mod tests {
             assert_eq!(address.to_string(), "https://***@api:6443/core:/stable:");
             assert_eq!(address.without_login(), "https://api:6443/core:/stable:");
             assert_eq!(address.server(), "api:6443");
-            assert_eq!(mask_logins(&format!("[\"{text},{text}\"]")), format!("[\"{address},{address}\"]"));
+            assert_eq!(mask(&format!("[\"{text},{text}\"]")), format!("[\"{address},{address}\"]"));
         }
         assert_eq!(Address("ops:pw@w1").to_string(), "***@w1");
         assert_eq!(Address("https://ann:p@ss@api:6443/k8s/a@b").without_login(), "https://api:6443/k8s/a@b");
@@ -203,7 +174,7 @@ mod tests {
             r#"{"a":"https://shop.example\nann@b"}"#,
             "curl https://ann:$TOKEN@a https://ann:${token}@a https://ann:$(pass)@a",
         ] {
-            assert_eq!(mask_logins(text), text);
+            assert_eq!(mask(text), text);
         }
     }
 }

@@ -6,7 +6,7 @@ pub mod address;
 pub mod applications;
 pub mod certificate;
 mod command_line;
-mod credentials;
+pub mod credentials;
 pub mod download;
 pub mod driver;
 pub mod failed_read;

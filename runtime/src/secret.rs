@@ -19,8 +19,8 @@ use dsl::program::ExprKind;
 use dsl::value::{Secret, Value};
 use indexmap::IndexSet;
 
-use crate::address::mask_logins;
 use crate::credentials;
+pub use crate::credentials::MASK;
 use crate::port::Output;
 use engine::check::{Check, Returned};
 use engine::plan::Plan;
@@ -56,34 +56,8 @@ static READ: Mutex<Replacements> = Mutex::new(Replacements::new());
 /// Returns a text without the secrets that this process has read. This is for logs and messages that belong to no step.
 pub fn without_secrets(text: &str) -> String {
     let text = READ.lock().unwrap_or_else(PoisonError::into_inner).mask(text.to_string());
-    mask_logins(&text).into_owned()
+    credentials::mask(&text).into_owned()
 }
-
-/// Masks private keys in PEM files and kubeconfigs. kup knows nothing about these, but a script may print one.
-/// This must precede any cut, which could remove the first line of a key.
-pub fn without_keys(output: &str) -> String {
-    const IN_KUBECONFIG: &str = "client-key-data: ";
-    let is_base64 =
-        |line: &str| line.trim().bytes().all(|b| b.is_ascii_alphanumeric() || b"+/=".contains(&b));
-
-    let mut kept = Vec::new();
-    let mut is_in_key = false;
-    for line in output.lines() {
-        if is_in_key && is_base64(line) {
-            continue;
-        }
-        is_in_key = line.contains("-----BEGIN ") && line.ends_with("PRIVATE KEY-----");
-        match line.split_once(IN_KUBECONFIG) {
-            _ if is_in_key => kept.push(format!("{line}\n{MASK}")),
-            Some((before, _)) => kept.push(format!("{before}{IN_KUBECONFIG}{MASK}")),
-            None => kept.push(line.to_string()),
-        }
-    }
-    kept.join("\n")
-}
-
-/// The text that replaces a secret.
-pub const MASK: &str = "***";
 
 /// The beginning of the marks that replace secrets in the states of steps.
 const MARK: &str = "***kup:";
@@ -165,7 +139,11 @@ impl Secrets {
         let mut known = self.known();
         for text in plan.values().filter_map(Value::as_text) {
             for at in credentials::positions(text).into_iter().filter(|at| at.len() >= MIN_LENGTH) {
-                known.written.add(&text[at], MASK);
+                // In a config file, a password such as `kubernetes` would hide that word in every message.
+                let is_word = text[at.clone()].chars().all(char::is_alphabetic);
+                if !(is_word && text.contains('\n')) {
+                    known.written.add(&text[at], MASK);
+                }
             }
         }
     }
@@ -194,10 +172,10 @@ impl Secrets {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a message in which all known secrets and the logins of addresses are masked.
+    /// Returns a message in which all known secrets and recognizable credentials are masked.
     pub fn mask(&self, text: String) -> String {
         let text = self.mask_data(text);
-        mask_logins(&self.known().written.mask(text)).into_owned()
+        credentials::mask(&self.known().written.mask(text)).into_owned()
     }
 
     /// Masks only the known secrets. This is for a text that later steps use, which may need an address with its login.

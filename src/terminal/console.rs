@@ -8,7 +8,7 @@ use anstream::{AutoStream, ColorChoice};
 use operations::error::reason;
 use operations::options::GlobalOptions;
 use operations::{Error, Exit, Result, one_line, printable};
-use runtime::address::mask_logins;
+use runtime::credentials::mask;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetwinsize, tcsetattr};
 
 use crate::layout::Layout;
@@ -86,7 +86,7 @@ impl Console {
         /// Whether stdout takes colors. A run prints many lines, and this needs several questions to the system.
         static COLORS: LazyLock<ColorChoice> = LazyLock::new(|| AutoStream::choice(&std::io::stdout()));
         // JSON and proposed commands do not pass through `printable`.
-        let text = mask_logins(text);
+        let text = mask(text);
         let text = &*self.layout().symbols(&text);
         waiting::erase();
         if self.view.print_above(text) {
@@ -146,7 +146,7 @@ impl Console {
     }
 
     fn print_message(&self, text: &str) {
-        let text = mask_logins(text);
+        let text = mask(text);
         let text = &*self.layout().symbols(&text);
         waiting::erase();
         if !stderr_is_terminal() || !self.view.print_above(text) {

@@ -1,4 +1,5 @@
 //! Text from outside is never executed, and a playbook needs only the rights that it declares.
 
 mod injection;
+mod masker;
 mod rights;

@@ -293,6 +293,18 @@ fn many_results_in_one_block_take_linear_time() {
 
 #[test]
 #[ignore = "measures time, so tests/long.sh runs it"]
+fn masking_credentials_takes_linear_time() {
+    for piece in ["token=$(", "password: a ", "data:\n", "eyJ0123456789abcdef/", "a://b:@"] {
+        let [small, large] = [10_000, 100_000].map(|n| {
+            let text = piece.repeat(n);
+            work(|| drop(runtime::credentials::mask(&text)))
+        });
+        is_linear(piece, small, large);
+    }
+}
+
+#[test]
+#[ignore = "measures time, so tests/long.sh runs it"]
 fn hiding_many_secrets_takes_linear_time() {
     struct Named;
     #[async_trait]

@@ -3,30 +3,12 @@
 use engine::plan::StepId;
 use engine::problem::Failure;
 use indexmap::{IndexMap, IndexSet};
+use runtime::credentials::{is_credential_name, mask};
 use runtime::preview::Preview;
+use runtime::secret::MASK;
 
 use super::planning::Planned;
 use crate::diff::{Line, unified};
-
-const MASK: &str = "***";
-
-/// The endings of the names of settings and files that contain credentials, in lowercase and without `-` and `_`.
-const CREDENTIALS: [&str; 14] = [
-    "accesskey",
-    "apikey",
-    "auth",
-    "authorization",
-    "authpass",
-    "keydata",
-    "passphrase",
-    "passwd",
-    "password",
-    "privatekey",
-    "secret",
-    "secretkey",
-    "shadow",
-    "token",
-];
 
 /// The change of a file or an object.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -70,7 +52,7 @@ impl Diff {
             return Diff { subject, note, text: String::new() };
         }
 
-        let is_secret = is_credential(&subject);
+        let is_secret = is_credential_name(&subject);
         let mut old_lines = masked_lines(old.as_deref().unwrap_or_default(), is_secret);
         let new_lines = masked_lines(new.as_deref().unwrap_or_default(), is_secret);
         if has_secret {
@@ -89,56 +71,11 @@ impl Diff {
 /// Splits a text into lines, and masks the credentials that no playbook has declared as secrets.
 fn masked_lines(text: &str, is_secret: bool) -> Vec<Line<'_>> {
     let mut lines = Vec::new();
-    let mut is_in_key = false;
-    // The indentation of a YAML line whose credential follows on deeper lines.
-    let mut block = None;
-    for compared in text.split_inclusive('\n') {
-        let line = compared.trim_end_matches('\n');
-        let indent = line.len() - line.trim_start().len();
-        let is_in_block = block.is_some_and(|start| indent > start || indent == line.len());
-        if !is_in_block {
-            block = if opens_credential(line.trim()) { Some(indent) } else { None };
-        }
-
-        is_in_key |= line.contains("-----BEGIN") && line.contains("PRIVATE KEY");
-        let shown =
-            if is_secret || is_in_key || is_in_block { MASK.to_string() } else { masked_setting(line) };
-        is_in_key &= !line.contains("-----END");
-        lines.push(Line { compared, shown });
+    for (compared, masked) in text.split_inclusive('\n').zip(mask(text).split('\n')) {
+        let shown = if is_secret { MASK } else { masked };
+        lines.push(Line { compared, shown: shown.to_string() });
     }
     lines
-}
-
-/// Returns whether a line is like `password: |` or `- name: DB_PASSWORD`.
-fn opens_credential(line: &str) -> bool {
-    let Some((key, value)) = line.split_once(": ") else { return false };
-    if key == "- name" { is_credential(value) } else { is_credential(key) && value.starts_with(['|', '>']) }
-}
-
-/// Masks the rest of a line such as `password = "..."` or `token: ...`.
-fn masked_setting(line: &str) -> String {
-    let mut start = 0;
-    for (at, _) in line.match_indices([':', '=']) {
-        let value = line[at + 1..].trim_start();
-        if is_credential(&line[start..at]) && !["", "true", "false", "{"].contains(&value) {
-            return format!("{}{MASK}", &line[..line.len() - value.len()]);
-        }
-        start = at + 1;
-    }
-
-    // netrc and keepalived separate the value with a space.
-    if let Some((name, _)) = line.trim_end().rsplit_once([' ', '\t'])
-        && is_credential(name)
-    {
-        return format!("{name} {MASK}");
-    }
-    line.to_string()
-}
-
-fn is_credential(name: &str) -> bool {
-    // A container's variable appears as `env[DB_PASSWORD].value`.
-    let name = name.trim_end_matches(".value").replace(['-', '_', '"', '\'', ']'], "").to_ascii_lowercase();
-    CREDENTIALS.iter().any(|ending| name.trim_end().ends_with(ending))
 }
 
 #[cfg(test)]
@@ -160,7 +97,7 @@ mod tests {
     fn a_changed_password_shows_as_a_change_without_its_values() {
         assert_eq!(
             hunks("secretName: a\npassword = \"old\"\n", "secretName: a\npassword = \"new\"\n", false),
-            "@@ -1,2 +1,2 @@\n secretName: a\n-password = ***\n+password = ***\n"
+            "@@ -1,2 +1,2 @@\n secretName: a\n-password = \"***\"\n+password = \"***\"\n"
         );
     }
 
@@ -171,14 +108,17 @@ mod tests {
             "@@ -1,2 +1,2 @@\n a\n-***\n+login ***\n"
         );
         let key = "-----BEGIN EC PRIVATE KEY-----\nabc\n-----END EC PRIVATE KEY-----\na\n";
-        assert_eq!(hunks(key, "", false), "@@ -1,4 +0,0 @@\n-***\n-***\n-***\n-a\n");
+        assert_eq!(
+            hunks(key, "", false),
+            "@@ -1,4 +0,0 @@\n------BEGIN EC PRIVATE KEY-----\n-***\n------END EC PRIVATE KEY-----\n-a\n"
+        );
     }
 
     #[test]
     fn a_credential_can_follow_a_space_or_a_line_break() {
         assert_eq!(
-            hunks("", "auth_pass a\n- name: DB_PASSWORD\n  value: b\n- name: C\n", false),
-            "@@ -0,0 +1,4 @@\n+auth_pass ***\n+- name: DB_PASSWORD\n+***\n+- name: C\n"
+            hunks("", "auth_pass x\n- name: DB_PASSWORD\n  value: b\n- name: C\n", false),
+            "@@ -0,0 +1,4 @@\n+auth_pass ***\n+- name: DB_PASSWORD\n+  value: ***\n+- name: C\n"
         );
     }
 

@@ -3,7 +3,8 @@
 use dsl::program::{Param, Program};
 use dsl::source::Sources;
 use dsl::value::Value;
-use runtime::address::{Address, contains_login, has_mask};
+use runtime::address::{Address, contains_login};
+use runtime::credentials::has_mask;
 
 use super::params::Given;
 use crate::library::shipped;

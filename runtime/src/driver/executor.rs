@@ -533,7 +533,17 @@ impl Executor {
                     format!("internal error: `{}` returned `{value}`, which is not a `{ty}`", what.action);
                 Input::Failed(step, attempt, Failure::last(text))
             }
-            Some(_) | None => Input::Done(step, attempt, returned),
+            Some(_) => Input::Done(step, attempt, returned),
+            None => {
+                // No step uses this text. Declared secrets come first, because a partly masked one is unrecognizable.
+                if let Value::Text(text) = &mut returned.value {
+                    *text = crate::credentials::mask_stdout(
+                        &what.text,
+                        &self.session.secrets.mask_data(text.clone()),
+                    );
+                }
+                Input::Done(step, attempt, returned)
+            }
         }
     }
 

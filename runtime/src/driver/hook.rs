@@ -43,7 +43,7 @@ impl Executor {
         };
 
         // The arguments of the steps can contain these variables, which the plan could not know.
-        let step_text = crate::address::mask_logins(step.map_or("", |step| step.text.as_str()));
+        let step_text = crate::credentials::mask(step.map_or("", |step| step.text.as_str()));
         let variables = [
             ("node", node.unwrap_or("-")),
             ("reason", reason),

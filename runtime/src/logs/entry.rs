@@ -4,8 +4,9 @@ use dsl::printed::printable;
 use engine::problem::Failure;
 use serde::{Deserialize, Serialize};
 
+use crate::credentials::{mask, mask_stdout};
 use crate::port::Output;
-use crate::secret::{Secrets, without_keys};
+use crate::secret::Secrets;
 
 /// The maximum number of bytes that an entry keeps of stdout, and of stderr.
 const MAX_OUTPUT: usize = 1 << 20;
@@ -83,12 +84,23 @@ impl Entry {
         }
     }
 
+    /// Masks a stored entry again, because older versions recognized fewer credentials.
+    pub(crate) fn masked(self) -> Entry {
+        Entry {
+            stdout: mask_stdout(&self.text, &self.stdout),
+            stderr: mask(&self.stderr).into_owned(),
+            text: mask(&self.text).into_owned(),
+            result: mask(&self.result).into_owned(),
+            ..self
+        }
+    }
+
     /// Returns the entry as it may be stored: printable, without secrets, and within the size limit.
     pub(super) fn cleaned(self, secrets: &Secrets) -> Entry {
         Entry {
+            stdout: mask_stdout(&self.text, &cleaned(self.stdout, secrets)),
             text: secrets.mask(self.text),
             result: secrets.mask(self.result),
-            stdout: cleaned(self.stdout, secrets),
             stderr: cleaned(self.stderr, secrets),
             ..self
         }
@@ -101,7 +113,7 @@ fn cleaned(output: String, secrets: &Secrets) -> String {
     }
 
     // A progress bar redraws its line after each carriage return.
-    let masked = secrets.mask(output);
+    let masked = secrets.mask_data(output);
     let last_drawn = masked
         .trim_end()
         .lines()
@@ -109,7 +121,7 @@ fn cleaned(output: String, secrets: &Secrets) -> String {
     let lines = Vec::from_iter(last_drawn).join("\n");
 
     // Color codes can hide a secret from the first pass. The cut comes last, because it could split one.
-    shortened(without_keys(&secrets.mask(printable(&lines))))
+    shortened(secrets.mask(printable(&lines)))
 }
 
 /// Removes the middle of an output that exceeds the limit.
@@ -148,7 +160,7 @@ mod tests {
                       client-key-data: LS0tLS1C\n10%\r100%\r\ndone";
         assert_eq!(
             cleaned(output.to_string(), &Secrets::closed()),
-            "-----BEGIN EC PRIVATE KEY-----\n***\n-----END EC PRIVATE KEY-----\n    client-key-data: ***\n100%\ndone"
+            "-----BEGIN EC PRIVATE KEY-----\n***\n***\n-----END EC PRIVATE KEY-----\n    client-key-data: ***\n100%\ndone"
         );
     }
 }

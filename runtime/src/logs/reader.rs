@@ -53,7 +53,7 @@ impl Reader {
         file.read_to_end(&mut bytes)?;
 
         for line in bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n")) {
-            let entry = serde_json::from_slice(line);
+            let entry = serde_json::from_slice(line).map(Entry::masked);
             entries.push(
                 entry.unwrap_or_else(|_| Entry::gap("an entry is missing: it was only partly written")),
             );

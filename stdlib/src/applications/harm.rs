@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use engine::event::Event;
 use engine::harm::{API, Measured, Reading};
 use kube::client::Body;
-use runtime::address::mask_logins;
 use runtime::applications::Observation;
+use runtime::credentials::mask;
 
 use super::pods::{Role, WorkloadId};
 use super::workloads::Moment;
@@ -142,7 +142,7 @@ impl Watch {
     /// Sends a change to the journal, if the run measures.
     pub(super) fn record_reading(&self, subject: &str, state: Reading, ago: Duration) {
         if self.measures {
-            let of = mask_logins(subject).into_owned();
+            let of = mask(subject).into_owned();
             let measured = Measured { of, state, ago: ago.as_millis() as u64 };
             (self.send)(Observation::Event(Box::new(Event::Measured(measured))));
         }
@@ -289,7 +289,7 @@ impl State {
 
 /// Returns why the run pauses when a subject has failed for as long as a setting allows.
 fn why_spent(subject: &str, setting: &str, budget: Duration) -> String {
-    let name = mask_logins(if subject == API { "the API" } else { subject });
+    let name = mask(if subject == API { "the API" } else { subject });
     let budget = duration_value(budget);
     format!("{name} has been down for {budget}, the limit set by `{setting}`; resuming resets the counter")
 }

@@ -17,7 +17,6 @@
 use runtime::action::BackgroundWork;
 use runtime::logs::{self, NodeLog};
 use runtime::port::ShellError;
-use runtime::secret::without_keys;
 use serde::Serialize;
 
 use crate::basics::*;
@@ -205,7 +204,7 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
 
         let tail = Command::read(["tail", "-c", "4096", &path(&unit, "out")]).as_root();
         return Ok(match host.shell.run(&tail).await {
-            Ok(output) => Unit::Runs(last_line(&without_keys(&cx.secrets.mask(output.stdout)))),
+            Ok(output) => Unit::Runs(last_line(&cx.secrets.mask(output.stdout))),
             Err(_) => Unit::Away,
         });
     }

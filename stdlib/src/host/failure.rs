@@ -2,8 +2,8 @@
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
 pub use dsl::printed::printable;
+use runtime::credentials::mask;
 use runtime::port::{Obstacle, ShellError, advice};
-use runtime::secret::without_keys;
 
 use crate::basics::*;
 use crate::dated_table::{DatedTable, table};
@@ -204,7 +204,7 @@ const CHARS: usize = 4000;
 /// Returns the last lines of a text, limited to about one screen and to printable characters. If the decisive line is an
 /// earlier one, for example before a usage text or a stack trace, it comes first.
 pub fn tail(text: &str) -> String {
-    let clean = without_keys(&printable(text));
+    let clean = mask(&printable(text)).into_owned();
     let end = last_lines(&clean);
     let earlier = cause::decisive_line(&clean).filter(|decisive| !end.contains(decisive));
     match earlier.and_then(|decisive| clean.lines().rfind(|line| line.contains(decisive))) {

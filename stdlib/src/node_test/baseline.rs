@@ -33,8 +33,12 @@ pub(crate) fn for_cordon(cx: &Context, node: &str) -> Option<String> {
     if facts.is_empty() { None } else { Some(annotation(cx, &cx.run_id, facts)) }
 }
 
-fn annotation(cx: &Context, run: &str, facts: Facts) -> String {
-    cx.secrets.mask(json!(Saved { run: run.to_string(), facts }).to_string())
+fn annotation(cx: &Context, run: &str, mut facts: Facts) -> String {
+    // Masking the whole JSON would hide the state of a service named `refresh-token`, which a later run compares.
+    for value in facts.values_mut().flat_map(|group| group.values_mut()) {
+        *value = cx.secrets.mask(std::mem::take(value));
+    }
+    json!(Saved { run: run.to_string(), facts }).to_string()
 }
 
 /// Returns the baseline in a Node object, if the node has stayed cordoned since, or still has regressions.

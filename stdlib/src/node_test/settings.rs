@@ -96,9 +96,10 @@ fn add_kubelet(kubelet: &Kubelet, look: &mut Look) {
 
 /// Returns a value for the journal. A long one, or one that can be a secret, becomes its hash.
 fn storable(name: &str, value: &str) -> String {
+    // These names must not change, because kup compares the values with the baselines of older versions.
     let name = name.to_lowercase();
     let is_secret = ["header", "password", "secret", "token"].iter().any(|word| name.contains(word));
-    if is_secret || value.len() > LONGEST_VALUE {
+    if is_secret || runtime::credentials::contains_credential(value) || value.len() > LONGEST_VALUE {
         format!("#{}", &hash::of(value)[..8])
     } else {
         value.to_string()

@@ -1,7 +1,7 @@
 //! `check addresses`: sends a GET request from this machine to each address. A plan sends nothing, and only checks the form of
 //! the addresses.
 
-use runtime::address::mask_logins;
+use runtime::credentials::mask;
 
 use crate::health::address::ask;
 pub use crate::health::address::mistake;
@@ -45,7 +45,7 @@ impl Action for CheckAddresses {
 
 /// The journal stores the result of a step as it is, and an address can have a token.
 fn noted(text: &str) -> Progress {
-    Progress::Noted(mask_logins(text).into_owned().into())
+    Progress::Noted(mask(text).into_owned().into())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Warns of credentials in a plan. kup masks them in all output, but a run stores its parameters as plain text.
 
 use dsl::value::Value;
-use runtime::address::mask_logins;
+use runtime::credentials::contains_credential;
 
 use super::commands::COMMANDS;
 use crate::plan::logins::{any_text, has_login};
@@ -40,5 +40,5 @@ fn safe_way(param: &str) -> &'static str {
 }
 
 fn has_credential(text: &str) -> bool {
-    has_login(text) || mask_logins(text) != text
+    has_login(text) || contains_credential(text)
 }

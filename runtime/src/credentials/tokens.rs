@@ -1,0 +1,86 @@
+//! Finds the credentials that need no name, because they have a known format. Their public prefix stays readable.
+
+use super::{Spans, span};
+
+/// The shortest secret part of a token.
+const SHORTEST: usize = 16;
+
+const PREFIXES: [&str; 17] = [
+    // JSON in base64: service account tokens, OIDC tokens and Docker configs
+    "eyJ",
+    // EKS, Google Cloud, OpenShift and Vault
+    "k8s-aws-v1.",
+    "ya29.",
+    "sha256~",
+    "hvs.",
+    // GitHub, GitLab, Docker Hub, Slack and age
+    "ghp_",
+    "gho_",
+    "ghs_",
+    "github_pat_",
+    "glpat-",
+    "dckr_pat_",
+    "xoxb-",
+    "xoxp-",
+    "AGE-SECRET-KEY-",
+    // PEM private keys in base64: PKCS #8, RSA and EC
+    "LS0tLS1CRUdJTiBQUklWQVRF",
+    "LS0tLS1CRUdJTiBSU0EgUFJJ",
+    "LS0tLS1CRUdJTiBFQyBQUklW",
+];
+
+/// What precedes the secret part of a k3s or RKE2 token, a Slack webhook, and a password hash.
+const MARKERS: [&str; 8] =
+    ["::server:", "::node:", "hooks.slack.com/services/", ":$6$", ":$y$", ":$2y$", ":$2a$", ":$apr1$"];
+
+pub(super) fn find(line: &str) -> Spans {
+    let mut found = Spans::new();
+    let mut start = 0;
+    for word in line
+        .as_bytes()
+        .split(|byte| !byte.is_ascii_alphanumeric() && !matches!(byte, b'-' | b'_' | b'.' | b'~'))
+    {
+        if word.len() > SHORTEST && found.last().is_none_or(|last| start >= last.end) {
+            let word = line[start..start + word.len()].trim_end_matches('.');
+            if let Some(prefix) = PREFIXES.iter().find(|prefix| word.starts_with(**prefix)) {
+                found.extend(secret_part(&line[start + prefix.len()..]).map(|part| span(line, part)));
+            } else if is_bootstrap_token(word) {
+                found.push(span(line, &word[7..]));
+            } else if is_hex_key(word)
+                && announces_key(&line[line.floor_char_boundary(start.saturating_sub(80))..start])
+            {
+                found.push(span(line, word));
+            }
+        }
+        start += word.len() + 1;
+    }
+
+    for marker in MARKERS.iter().filter(|marker| line.contains(**marker)) {
+        found.extend(line.split(marker).skip(1).filter_map(secret_part).map(|part| span(line, part)));
+    }
+    found
+}
+
+fn secret_part(text: &str) -> Option<&str> {
+    let part = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_.+/=$".contains(c)).next()?;
+    (part.len() >= SHORTEST).then_some(part)
+}
+
+/// See <https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/#token-format>.
+fn is_bootstrap_token(word: &str) -> bool {
+    let is_part = |part: &str, length| {
+        part.len() == length && part.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+    };
+    word.split_once('.').is_some_and(|(id, secret)| is_part(id, 6) && is_part(secret, 16))
+}
+
+/// Returns whether a word can be kubeadm's certificate key. A hash or a container ID looks the same.
+pub(super) fn is_hex_key(word: &str) -> bool {
+    word.len() == 64 && word.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns whether kubeadm's certificate key can follow a text.
+pub(super) fn announces_key(before: &str) -> bool {
+    !before.ends_with("sha256:")
+        && ["ertificate key", "certificate-key", "upload-certs"].iter().any(|name| before.contains(name))
+}
