@@ -115,7 +115,12 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
     let saved = archive::pack(&cli.context, run, file)?;
     let file = file.display().to_string();
     cli.console.say(&format!("wrote run {} to `{}`", printable(saved.id()), printable(&file)));
-    cli.console.say("it contains command output, so review it before sharing");
+    for place in archive::unmasked_credentials(&saved) {
+        cli.console.warn_always(&format!("the file contains an unmasked credential in {place}"));
+    }
+    cli.console.say(
+        "kup masks only the credentials it recognizes in command output, so review the file before sharing",
+    );
     cli.console.say("the playbook's scripts are not included; continue the run on one machine only");
     Ok(Exit::Done)
 }

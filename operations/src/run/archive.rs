@@ -4,6 +4,10 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 
+use dsl::value::Value;
+use engine::event::Event;
+use indexmap::IndexSet;
+use runtime::credentials::{contains_credential, mask, mask_stdout};
 use runtime::journal::RunDir;
 
 use crate::environment::simulation::runs_on_cluster;
@@ -68,6 +72,56 @@ pub fn pack(cx: &Context, run: &str, file: &Path) -> Result<RunRecord> {
     atomic_write::create(file, &packed, 0o600)
         .map_err(|e| Error::of_file(Exit::Environment, "write", file, &e))?;
     Ok(saved)
+}
+
+/// Returns where a packed run contains credentials. kup cannot mask these, because a resume or a rollback needs them.
+pub fn unmasked_credentials(saved: &RunRecord) -> IndexSet<String> {
+    let plan = &saved.stored.plan;
+    let mut places = IndexSet::new();
+    for (name, value) in &plan.params {
+        if has_credential(name, value) {
+            places.insert(format!("the setting `{name}`"));
+        }
+    }
+    for step in &plan.steps {
+        let mut args = step.args.iter().chain(step.undo.steps().iter().flat_map(|undo| undo.args.iter()));
+        if args.any(|(_, value)| has_credential("", value)) || contains_credential(&step.text) {
+            places.insert(format!("the step `{}`", step.short_text()));
+        }
+    }
+    for (path, text) in saved.stored.playbook.iter().flat_map(|playbook| &playbook.texts) {
+        for (i, (line, masked)) in text.lines().zip(mask(text).lines()).enumerate() {
+            if line != masked {
+                places.insert(format!("line {} of `{path}`", i + 1));
+            }
+        }
+    }
+
+    for (_, event) in &saved.recorded.events {
+        if let Event::StepDone { step, value, .. } = event {
+            let step = plan.step(*step);
+            let is_bare = |text: &str| mask_stdout(&step.text, text) != text;
+            if step.gives.is_some() && (has_credential("", value) || value.as_text().is_some_and(is_bare)) {
+                places.insert(format!("the result of `{}`", step.short_text()));
+            }
+        }
+        if let Event::WorkFound { step, before: state, .. } | Event::WorkBegan { step, handle: state, .. } =
+            event
+            && has_credential("", state)
+        {
+            places.insert(format!("the saved state of `{}`", plan.step(*step).short_text()));
+        }
+    }
+    places
+}
+
+fn has_credential(name: &str, value: &Value) -> bool {
+    match value {
+        Value::Text(text) => contains_credential(&serde_json::json!({ name: text }).to_string()),
+        Value::List(items) => items.iter().any(|item| has_credential(name, item)),
+        Value::Record(fields) => fields.iter().any(|(name, field)| has_credential(name, field)),
+        _ => false,
+    }
 }
 
 /// Imports a run from a file.

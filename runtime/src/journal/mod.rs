@@ -20,6 +20,7 @@
 //! is set, so that older plans keep their hash. Then run `tests/run.sh released`.
 
 mod format;
+mod masked;
 mod pack;
 mod read;
 mod run_secrets;

@@ -12,10 +12,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::JournalError;
 use super::format::digest;
 use super::store::{RunDir, Store, sync, write_private};
-use crate::logs;
+use super::{JournalError, masked};
+use crate::{credentials, logs};
 
 /// The files of a run. Every run has the first two, and the others only if it needs them.
 const FILES: [&str; 7] = [
@@ -113,27 +113,45 @@ pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 impl RunDir {
-    /// Returns the whole run as one file.
+    /// Returns the whole run as one file, with masked logs and messages.
     pub fn pack(&self) -> Result<Vec<u8>, JournalError> {
         let directory = self.path().join(logs::DIRECTORY);
         let logs = logs::files_in(&directory).map_err(JournalError::read(&directory))?;
         let names: Vec<String> = logs.iter().map(|file| format!("{}/{file}", logs::DIRECTORY)).collect();
-        self.pack_with(&names)
+        self.pack_with(&names, |name, bytes| self.masked(name, bytes))
     }
 
     /// Returns only what another machine needs to continue the run. Logs are too large for Secrets.
     pub fn pack_without_logs(&self) -> Result<Vec<u8>, JournalError> {
-        self.pack_with(&[])
+        self.pack_with(&[], |_, bytes| Ok(bytes))
     }
 
-    fn pack_with(&self, logs: &[String]) -> Result<Vec<u8>, JournalError> {
+    fn masked(&self, name: &str, bytes: Vec<u8>) -> Result<Vec<u8>, JournalError> {
+        let text = String::from_utf8_lossy(&bytes);
+        if name == "journal.jsonl" {
+            let stored = self.load()?;
+            masked::journal(&text, &self.read(&stored)?, &stored.plan)
+        } else if name.contains(logs::COMMANDS) {
+            Ok(masked::commands(&text)?.into_bytes())
+        } else if is_log(name) {
+            Ok(credentials::mask(&text).as_bytes().to_vec())
+        } else {
+            Ok(bytes)
+        }
+    }
+
+    fn pack_with(
+        &self,
+        logs: &[String],
+        prepare: impl Fn(&str, Vec<u8>) -> Result<Vec<u8>, JournalError>,
+    ) -> Result<Vec<u8>, JournalError> {
         let mut files = Vec::new();
         let mut body = Vec::new();
         for name in FILES.into_iter().chain(logs.iter().map(String::as_str)) {
             let path = self.path().join(name);
             let bytes = match fs::read(&path) {
                 Err(e) if e.kind() == io::ErrorKind::NotFound && FILES[2..].contains(&name) => continue,
-                bytes => bytes.map_err(JournalError::read(&path))?,
+                bytes => prepare(name, bytes.map_err(JournalError::read(&path))?)?,
             };
             files.push(Part { name: name.to_string(), bytes: bytes.len(), sha256: digest("", &bytes) });
             body.extend(bytes);

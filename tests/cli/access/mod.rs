@@ -5,6 +5,7 @@ mod hints;
 mod hosts;
 pub(super) mod kubeconfig;
 mod logins;
+mod printed_credentials;
 mod run_access;
 mod run_selection;
 mod secrets;
