@@ -89,14 +89,22 @@ impl Lease {
         Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, on_conflict, fencing: Arc::default() }
     }
 
-    /// Acquires the lease.
-    pub(super) async fn acquire(&self, report: Report<'_>) -> Result<Acquired, LockError> {
+    /// Acquires the lease. `ended` is a holder whose process is known to have exited.
+    pub(super) async fn acquire(
+        &self,
+        ended: Option<&str>,
+        report: Report<'_>,
+    ) -> Result<Acquired, LockError> {
         let mut from = None;
         // A lost round means that another client was faster. This does not happen many times in a row.
         for _ in 0..8 {
             let taken = match self.read().await? {
                 None => self.create(1).await?,
                 Some(seen) if self.may_take(&seen) => self.take(&seen).await?,
+                Some(seen) if ended == Some(&seen.holder) => {
+                    from = Some(seen.holder.clone());
+                    self.take(&seen).await?
+                }
                 Some(seen) if self.on_conflict == OnConflict::TakeOver => {
                     report(&format!("taking over the lock from `{}`", seen.holder));
                     from = Some(seen.holder.clone());

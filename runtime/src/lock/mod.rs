@@ -132,9 +132,11 @@ impl Lock {
             return Ok(Lock { lease: None, from: None, _file: file });
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
-        let holder = format!("{run}@{} ({})", who.host, who.user);
-        let lease = Lease::new(client.clone(), ports.clock.clone(), holder, on_conflict);
-        let (held, from) = match lease.acquire(report).await {
+        let holder = |run: &str| format!("{run}@{} ({})", who.host, who.user);
+        // The file lock was free, so the last run on this host has exited.
+        let ended = last.as_deref().map(holder);
+        let lease = Lease::new(client.clone(), ports.clock.clone(), holder(run), on_conflict);
+        let (held, from) = match lease.acquire(ended.as_deref(), report).await {
             Ok(taken) => (Some(taken.transitions), taken.from),
             // A run that broke the only API server must be able to repair it. The lock file or the journal shows that
             // this run held the lock before. So it continues, and acquires the lease as soon as the API answers.

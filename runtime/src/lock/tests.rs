@@ -181,6 +181,16 @@ async fn a_wrong_clock_cannot_steal_a_lease_that_is_renewed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_run_takes_the_lease_of_a_killed_one_only_on_the_same_host() {
+    for (host, is_taken) in [("laptop", true), ("desktop", false)] {
+        let ports = Cluster::default().ports(0);
+        let root = tempfile::tempdir().unwrap();
+        drop(Lock::acquire(&ports, root.path(), "u-1", "one", &who("laptop")).await.unwrap());
+        assert_eq!(Lock::acquire(&ports, root.path(), "u-1", "two", &who(host)).await.is_ok(), is_taken);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_run_that_is_resumed_takes_its_own_lease_at_once() {
     let cluster = Cluster::default();
     drop(ask(&cluster, "one", 0).await.unwrap());
