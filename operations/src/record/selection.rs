@@ -9,7 +9,7 @@ use runtime::real::{self, Connect};
 
 use crate::options::GlobalOptions;
 use crate::options::sim::has_simulation;
-use crate::options::stored::load_run_options;
+use crate::options::stored::{StoredOptions, load_run_options};
 use crate::record::cluster_identity::{has_given_options, identify, real_runs};
 use crate::record::later_runs::successor;
 use crate::record::open_runs;
@@ -152,6 +152,17 @@ impl RunRecord {
         }
 
         let last = RunRecord::open_last(cx)?;
+        if !names_cluster(cx) && last.contradicts_environment(cx) {
+            let command = last.options.complete(&command(last.id()));
+            let message = format!(
+                "the latest run is on {}, but $KUBECONFIG now selects a different cluster",
+                last.cluster()
+            );
+            return Err(Error::usage(message)
+                .hint(format!("for that run, pass its ID: `{command}`"))
+                .hint("for the selected cluster, add `--kubeconfig \"$KUBECONFIG\"`"));
+        }
+
         let others = if names_cluster(cx) { Vec::new() } else { last.open_elsewhere(cx) };
         if others.is_empty() {
             return Ok(last);
@@ -165,6 +176,16 @@ impl RunRecord {
             error = error.hint(format!("for {}{state}: `{command}`", saved.cluster()));
         }
         Err(error)
+    }
+
+    /// Returns whether the environment chose the run's cluster, and `$KUBECONFIG` has been switched to another one since.
+    fn contradicts_environment(&self, cx: &Context) -> bool {
+        let Machines::Cluster(own) = self.machines() else { return false };
+        let Some(stored) = StoredOptions::read(&self.folder) else { return false };
+        let current = StoredOptions::new(&cx.global).global.kubeconfig;
+        let is_switched =
+            stored.is_kubeconfig_of_environment && current.is_some() && current != stored.global.kubeconfig;
+        is_switched && !self.is_in_other_context(cx) && identify(cx) != Some(own)
     }
 
     /// Fails if the command names a cluster, and the run belongs to another one.

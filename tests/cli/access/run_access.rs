@@ -181,9 +181,10 @@ fn the_environment_replaces_its_kubeconfig_only_by_one_for_the_same_cluster() {
     let config = |api: &Web| NOWHERE.replace("127.0.0.1:1", &api.host());
     let kup = with_local_step().with("first", config(&blue)).with("second", config(&blue));
     let kup = kup.with("red", config(&red)).env("KUBECONFIG", "first");
-    kup.run("run x.kup --yes").exits(3);
+    let run = crate::cli::simulator::drill::id(&kup.run("run x.kup --yes").exits(3));
     let kup = kup.env("KUBECONFIG", "red");
-    kup.run("resume --yes").exits(3);
+    kup.run("rollback --yes").exits(2).says("$KUBECONFIG now selects a different cluster").says(&run);
+    kup.run(&format!("resume {run} --yes")).exits(3);
     assert_eq!(said(&kup), "lab first\n");
     let kup = kup.env("KUBECONFIG", "second");
     kup.run("resume --yes").exits(3);
