@@ -10,6 +10,7 @@ use crate::claim::Name;
 use crate::event::Event;
 use crate::harm::{Measured, Reading};
 use crate::plan::{Plan, StepId};
+use crate::workload_history::{Changes, History};
 
 /// The kind of finding for something that has not recovered from a drain.
 pub const NOT_RECOVERED: &str = "not-recovered";
@@ -222,6 +223,9 @@ pub struct Noted {
     /// Whether the node is in the load balancers from now on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<Traffic>,
+    /// The workloads whose history has changed.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub history: BTreeMap<String, History>,
 }
 
 /// All notes of a run. A workload or an object has the name `NAMESPACE/KIND/NAME`.
@@ -257,11 +261,16 @@ pub struct Notes {
     pub goes_back: bool,
     /// The last decision for each node that was in a load balancer before its drain.
     pub traffic: BTreeMap<String, Traffic>,
+    /// The workloads that have had an incident.
+    pub history: BTreeMap<String, History>,
+    /// What the run has changed.
+    pub changes: Changes,
 }
 
 impl Notes {
     /// Adds an event of the run. Returns the nodes whose notes have changed.
     pub fn add(&mut self, plan: &Plan, event: &Event) -> Vec<String> {
+        self.changes.add(plan, event);
         match event {
             // A drain that has not begun has no undo, so its pods would stay reserved, and hold up the drains of the rollback.
             Event::RollbackStarted { .. } | Event::NodeRollbackStarted { .. } => {
@@ -290,6 +299,7 @@ impl Notes {
                     .retain(|name| !noted.counts.contains_key(name) && !noted.objects.contains_key(name));
                 self.counts.extend(noted.counts.clone());
                 self.objects.extend(noted.objects.clone());
+                self.history.extend(noted.history.clone());
                 if let Some(baseline) = &noted.baseline {
                     self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
                 }

@@ -6,12 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::WORKLOAD;
 use crate::event::Event;
+use crate::workload_history::{Cause, History};
 
 /// The subject for the Kubernetes API.
 pub const API: &str = "API";
 
 /// The subject that says whether kup sees the pods of the cluster.
 pub const WORKLOADS: &str = "workloads";
+
+/// The exit of a container and the shortage that it causes reach the journal within this time.
+const SAME_RESTART: u64 = 2000;
 
 /// A change in what the run measures.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +74,10 @@ pub struct Harm {
     pub periods: IndexMap<String, Vec<Period>>,
     /// How often kup has stopped and continued. It has measured nothing in between.
     pub gaps: u32,
+    /// The workloads that have had an incident.
+    history: IndexMap<String, History>,
+    /// When a workload restarted in an API outage, until it has recovered.
+    restarted_at: IndexMap<String, u64>,
     /// The Ready pods of each workload in the cluster baseline, until it has had fewer.
     intact: IndexMap<String, u32>,
     /// The time of the last event that a running kup has written.
@@ -126,7 +134,20 @@ impl Harm {
                 let earliest = periods.last().map_or(0, |last| last.to.unwrap_or(last.from));
                 let from = at.saturating_sub(*ago).max(earliest);
                 end_last(periods, from);
+                if state == Reading::Ok
+                    && let Some(restart) = self.restarted_at.swap_remove(of)
+                {
+                    excuse_restart(periods, restart);
+                }
                 periods.push(Period { state, from, to: None });
+            }
+            Event::ApplicationsNoted(noted) => {
+                for (name, history) in &noted.history {
+                    if history.unrelated == Some(Cause::ApiOutage) && history.crashes.is_empty() {
+                        self.restarted_at.insert(name.clone(), at);
+                    }
+                    self.history.insert(name.clone(), history.clone());
+                }
             }
             Event::ClusterChecked(checked) if !checked.inherited => {
                 for (name, fact) in checked.baseline.iter().filter_map(|facts| facts.get(WORKLOAD)).flatten()
@@ -163,11 +184,44 @@ impl Harm {
     /// A resumed process takes the pods that it finds missing for an old shortage. The baseline shows if the run has lost them.
     fn with_baseline(&mut self, workload: &str, state: Reading) -> Reading {
         let (Reading::Low { ready, before } | Reading::Short { ready, before }) = state else { return state };
-        if self.intact.get(workload).is_none_or(|had| ready >= *had) {
+        let is_unrelated = self.cause(workload).is_some_and(|cause| cause != Cause::ApiOutage);
+        if is_unrelated || self.intact.get(workload).is_none_or(|had| ready >= *had) {
             return state;
         }
         self.intact.swap_remove(workload);
         Reading::Low { ready, before }
+    }
+
+    fn cause(&self, workload: &str) -> Option<Cause> {
+        self.history.get(workload)?.unrelated
+    }
+
+    /// Returns the workloads with trouble that is no regression. A restart in an API outage counts only if it has ended.
+    pub fn unrelated(&self) -> IndexMap<&str, Cause> {
+        let mut all = IndexMap::new();
+        for (name, history) in &self.history {
+            let Some(cause) = history.unrelated else { continue };
+            if cause != Cause::ApiOutage || (self.missing(name).is_none() && history.crashes.is_empty()) {
+                all.insert(name.as_str(), cause);
+            }
+        }
+        for (name, had) in &self.intact {
+            if self.missing(name).is_some_and(|now| *had < now.before) {
+                all.entry(name.as_str()).or_insert(Cause::AlreadyDegraded);
+            }
+        }
+        all
+    }
+
+    /// Returns how often each workload has crashed that was stable before. A single crash on an unchanged node is left out.
+    pub fn crashes(&self) -> IndexMap<&str, u32> {
+        let mut all = IndexMap::new();
+        for (name, history) in self.history.iter().filter(|(_, one)| one.flapping.is_empty()) {
+            for crashes in history.crashes.values().filter(|one| one.on_changed_node || one.count > 1) {
+                *all.entry(name.as_str()).or_default() += crashes.count;
+            }
+        }
+        all
     }
 
     fn end_all(&mut self, at: u64) {
@@ -247,6 +301,19 @@ impl Harm {
             }
         }
         lowest
+    }
+}
+
+/// Takes the last shortage out of a workload's lowest number, if it began with a restart at this time.
+fn excuse_restart(periods: &mut [Period], restart: u64) {
+    let first = periods.iter().rposition(|period| period.state == Reading::Ok).map_or(0, |last| last + 1);
+    if periods.get(first).is_none_or(|period| period.from.abs_diff(restart) > SAME_RESTART) {
+        return;
+    }
+    for period in &mut periods[first..] {
+        if let Reading::Low { ready, before } = period.state {
+            period.state = Reading::Short { ready, before };
+        }
     }
 }
 

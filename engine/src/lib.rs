@@ -28,5 +28,6 @@ mod shell_template;
 pub mod stop;
 pub mod text;
 pub mod upgrade_path;
+pub mod workload_history;
 
 pub use local_path::local_path;

@@ -2,6 +2,8 @@
 
 use engine::harm::{API, Harm, Lowest, Missing, Outages, Reading, WORKLOADS};
 use engine::plan::{Plan, Step};
+use engine::workload_history::Cause;
+use indexmap::IndexMap;
 use operations::one_line;
 use operations::record::summary::{Activity, RunSummary};
 use operations::wording::{count, first_of, took};
@@ -34,6 +36,12 @@ pub(crate) struct HarmLine {
     /// When the measurements ended, as RFC 3339. `None` while the run measures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<String>,
+    /// The workloads with trouble that is no regression.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    unrelated: IndexMap<String, Cause>,
+    /// How often each workload has crashed that was stable before.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    crashes: IndexMap<String, u32>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -106,6 +114,18 @@ impl HarmLine {
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
             until: None,
+            unrelated: harm
+                .unrelated()
+                .into_iter()
+                .take(most_workloads)
+                .map(|(name, cause)| (name.into(), cause))
+                .collect(),
+            crashes: harm
+                .crashes()
+                .into_iter()
+                .take(most_workloads)
+                .map(|(name, times)| (name.into(), times))
+                .collect(),
         })
     }
 
@@ -115,7 +135,7 @@ impl HarmLine {
             Some("not measured".to_string())
         } else if self.workloads_not_measured >= SHORTEST_GAP {
             Some(format!("not measured for {}", took(self.workloads_not_measured)))
-        } else if self.workloads.is_empty() {
+        } else if self.workloads.is_empty() && self.unrelated.is_empty() {
             Some("no replicas became unavailable".to_string())
         } else {
             None
@@ -130,6 +150,15 @@ impl HarmLine {
             missing.iter().map(|line| (line.workload.clone(), line.text())).collect();
         rows.extend(self.addresses.iter().map(|line| (line.address.clone(), line.text())));
         rows.extend(recovered.iter().map(|line| (line.workload.clone(), line.text())));
+        for (name, times) in &self.crashes {
+            rows.push((
+                name.clone(),
+                format!("crashed during the run: {}", count(*times as usize, "restart")),
+            ));
+        }
+        for (name, cause) in &self.unrelated {
+            rows.push((name.clone(), format!("not a regression: {}", cause.text())));
+        }
 
         if let Some(text) = self.sight() {
             rows.push((WORKLOADS.to_string(), text));
@@ -304,10 +333,23 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     }
 
+    let crashes = harm.crashes();
+    if !crashes.is_empty() {
+        let all = crashes
+            .iter()
+            .map(|(name, times)| format!("{} ({})", without_kind(name), count(*times as usize, "restart")));
+        sentences.push(format!("{YELLOW}Crashed during the run: {}.{RESET}", first_of(&Vec::from_iter(all))));
+    }
+
     // These are no worse than when kup first counted them. The cause is unknown: it can be a rollout that this run has started.
     let mut earlier = Vec::new();
+    let unrelated = harm.unrelated();
     let own: std::collections::HashSet<&str> = lowest.iter().map(|(name, _)| *name).collect();
-    for name in harm.periods.keys().filter(|name| !own.contains(name.as_str())) {
+    for name in harm
+        .periods
+        .keys()
+        .filter(|name| !own.contains(name.as_str()) && !unrelated.contains_key(name.as_str()))
+    {
         if let Some(Missing { ready, before, .. }) = harm.missing(name) {
             earlier.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
         }
@@ -319,7 +361,11 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     } else if !is_over && run.failures().iter().any(|(_, failed)| failed.failure.is_regression) {
         // Ready pods prove nothing while the network is down.
         sentences.push(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
-    } else if lacking.is_empty() && sees_now && !is_over {
+    } else if sees_now
+        && !is_over
+        && crashes.is_empty()
+        && harm.periods.keys().all(|name| harm.missing(name).is_none())
+    {
         sentences.push(match past {
             Some(when) => format!("All workloads were fully available {when}."),
             None => "All workloads are fully available.".to_string(),
@@ -342,7 +388,9 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         let all = format!("{earlier}{}", count(stopped.len(), "workload"));
         sentences.push(format!("{all} {which} for {} ({}).", took(longest.lasted), without_kind(name)));
     } else if is_over && sight.measured > 0 && lacking.is_empty() && run.regressions.is_empty() {
-        sentences.push("No workload went down.".to_string());
+        let text =
+            if unrelated.is_empty() { "No workload went down." } else { "The run took no workload down." };
+        sentences.push(text.to_string());
     }
     if is_over && !run.regressions.is_empty() {
         sentences.push(
@@ -354,6 +402,11 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     let is_unexplained = sight.not_measured >= harm.outages_of(API).failed + SHORTEST_GAP;
     if is_over && harm.periods.contains_key(WORKLOADS) && is_unexplained {
         sentences.push(format!("Workloads could not be monitored for {}.", took(sight.not_measured)));
+    }
+
+    if !unrelated.is_empty() {
+        let all = unrelated.iter().map(|(name, cause)| format!("{} ({})", without_kind(name), cause.text()));
+        sentences.push(format!("Not counted as regressions: {}.", first_of(&Vec::from_iter(all))));
     }
     sentences
 }

@@ -17,6 +17,7 @@ use crate::basics::*;
 
 pub(crate) mod errors;
 mod fields;
+pub(crate) mod lease;
 mod lists;
 mod live_node;
 mod pod;
@@ -27,7 +28,7 @@ pub use lists::daemon_sets;
 pub(crate) use lists::{Last, Source, list_again, list_pods, other_system_pods, pods_of, static_pods};
 pub use live_node::{LiveNode, live_node};
 pub(crate) use live_node::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC, find_live_node, live_nodes};
-pub(crate) use pod::PodObject;
+pub(crate) use pod::{Exit, PodObject};
 pub use view::View;
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.

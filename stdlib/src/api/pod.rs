@@ -13,6 +13,10 @@ use crate::basics::*;
 /// The reasons of a container that waits, although nothing is wrong.
 const USUAL_WAITS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
+/// The reasons of a container that lacks its image, a Secret or a ConfigMap.
+const CANNOT_START: [&str; 4] =
+    ["ErrImagePull", "ImagePullBackOff", "InvalidImageName", "CreateContainerConfigError"];
+
 /// The parts of a Pod object that kup reads.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -25,6 +29,66 @@ pub(crate) struct PodObject<'a> {
     pub(crate) status: Status<'a>,
 }
 
+/// The last exit of one of a pod's containers. Times are in seconds since the Unix epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Exit {
+    pub(crate) at: i64,
+    /// How often this container has exited.
+    pub(crate) count: u32,
+    /// How many seconds it had run.
+    pub(crate) uptime: u64,
+    pub(crate) running_since: Option<i64>,
+    pub(crate) pod_created: i64,
+    /// Whether the runtime has lost the container, as in a reboot.
+    pub(crate) is_reboot: bool,
+    pub(crate) text: String,
+}
+
+impl PodObject<'_> {
+    pub(crate) fn last_exit(&self) -> Option<Exit> {
+        let mut containers = self.status.container_statuses.items_with("terminated");
+        // Sidecars are init containers that do not complete.
+        let init = self.status.init_container_statuses.items_with("terminated");
+        containers.extend(init.into_iter().filter(|one| one["state"]["terminated"]["exitCode"] != 0));
+
+        let exit = containers.iter().filter_map(exit_of).max_by_key(|exit| exit.at)?;
+        let created: Json = self.metadata.creation_timestamp.parse().unwrap_or_default();
+        Some(Exit { pod_created: seconds(&created).unwrap_or(0), ..exit })
+    }
+}
+
+fn exit_of(container: &Json) -> Option<Exit> {
+    let state = &container["state"];
+    let end = state.get("terminated").unwrap_or(&container["lastState"]["terminated"]);
+    let at = seconds(&end["finishedAt"])?;
+    // A container that failed to start has the epoch as its start time.
+    let uptime = seconds(&end["startedAt"]).filter(|start| *start > 0).map_or(0, |start| at.abs_diff(start));
+    let running_since = seconds(&state["running"]["startedAt"]);
+    let reason = end["reason"].as_str().unwrap_or("Error");
+
+    let name = container["name"].as_str().unwrap_or_default();
+    let mut text = format!("container {name} exited with code {} ({reason})", end["exitCode"]);
+    if uptime > 0 {
+        text += &format!(" after {}", duration_value(Duration::from_secs(uptime)));
+    }
+
+    // The kubelet counts a restart only when the container runs again.
+    let count = container["restartCount"].as_u64().unwrap_or(0) as u32 + u32::from(running_since.is_none());
+    Some(Exit {
+        at,
+        count,
+        uptime,
+        running_since,
+        pod_created: 0,
+        is_reboot: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
+        text,
+    })
+}
+
+fn seconds(time: &Json) -> Option<i64> {
+    Some(time.as_str()?.parse::<Timestamp>().ok()?.as_second())
+}
+
 /// A part that is not parsed yet.
 #[derive(Clone, Copy, Default, Deserialize)]
 pub(crate) struct Part<'a>(#[serde(borrow)] Option<&'a RawValue>);
@@ -33,6 +97,11 @@ impl Part<'_> {
     /// Parses it. A missing part has the default value.
     pub(crate) fn parse<T: DeserializeOwned + Default>(self) -> serde_json::Result<T> {
         self.0.map_or_else(|| Ok(T::default()), |text| serde_json::from_str(text.get()))
+    }
+
+    /// Parses a list, but only if it contains a word.
+    fn items_with(self, word: &str) -> Vec<Json> {
+        Part(self.0.filter(|text| text.get().contains(word))).parse().unwrap_or_default()
     }
 }
 
@@ -116,6 +185,13 @@ impl<'a> Status<'a> {
         self.conditions.iter().flatten().find(|condition| condition.kind == kind)
     }
 
+    /// Returns whether a container lacks its image, a Secret or a ConfigMap.
+    pub(crate) fn cannot_start(&self) -> bool {
+        let lists = [self.init_container_statuses, self.container_statuses];
+        let mut containers = lists.into_iter().flat_map(|list| list.items_with("waiting"));
+        containers.any(|one| CANNOT_START.iter().any(|reason| one["state"]["waiting"]["reason"] == *reason))
+    }
+
     /// Returns whether a container has crashed, or cannot start.
     pub(crate) fn shows_failure(&self) -> bool {
         let has_failed = |container: &Json| {
@@ -136,6 +212,8 @@ pub(crate) struct Condition<'a> {
     kind: Cow<'a, str>,
     #[serde(borrow)]
     pub(crate) status: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) reason: Part<'a>,
     #[serde(borrow)]
     last_transition_time: Part<'a>,
 }

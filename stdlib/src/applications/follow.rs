@@ -167,6 +167,9 @@ impl Watch {
             Sight::Broken(_) | Sight::Forbidden => Some(Reading::NotMeasured),
         };
 
+        if matches!(sight, Sight::Broken(_)) {
+            self.state().outage.extend(self.now());
+        }
         let new = reading(&sight);
         let old = reading(&std::mem::replace(&mut self.state().sight, sight));
         if new != old
@@ -189,10 +192,9 @@ impl Watch {
             let page: Page<'_> =
                 serde_json::from_str(&answer).map_err(|error| api::unreadable(WHAT, error))?;
 
-            let mut state = self.state();
             for pod in page.items.iter().flatten() {
                 let is_deleted = false;
-                state.pods.apply(pod, is_deleted, self.clocks());
+                self.state().pods.apply(pod, is_deleted, self.clocks());
                 listed.insert(pod.metadata.uid.to_string());
             }
 
@@ -202,17 +204,32 @@ impl Watch {
                 continue;
             }
 
-            // The list is complete, so all other pods are gone. The first list gives the numbers at the start.
-            state.pods.keep_only(&listed);
-            if !state.has_listed {
-                state.has_listed = true;
-                for workload in state.pods.workloads.values_mut() {
-                    workload.ready_at_start = workload.ready;
-                }
+            // The list is complete, so all other pods are gone.
+            self.state().pods.keep_only(&listed);
+            if !self.state().has_listed {
+                self.note_first_list().await?;
             }
-            self.pods_changed(&mut state);
+            self.pods_changed(&mut self.state());
             return Ok(Some(version));
         }
+    }
+
+    /// Takes the numbers at the start, and what has happened before.
+    async fn note_first_list(&self) -> Result<()> {
+        if self.state().has_missed_changes {
+            self.catch_up(&mut self.state());
+        } else {
+            let unresolved = self.read_unresolved().await?;
+            self.note_flapping(&mut self.state(), &unresolved);
+        }
+
+        let mut state = self.state();
+        state.has_listed = true;
+        state.pods.incidents.clear();
+        for workload in state.pods.workloads.values_mut() {
+            workload.ready_at_start = workload.ready;
+        }
+        Ok(())
     }
 
     /// Applies the changes after a version, and updates it.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use engine::event::Event;
 use engine::harm::{API, Measured, Reading};
+use engine::workload_history::Cause;
 use kube::client::Body;
 use runtime::applications::Observation;
 use runtime::credentials::mask;
@@ -75,6 +76,10 @@ impl Watch {
                 working.fetch_sub(1, Ordering::Relaxed);
             } else if answers && has_last_failed {
                 working.fetch_add(1, Ordering::Relaxed);
+            }
+            // A single lost request costs no controller its lease.
+            if !answers && has_last_failed && subject == API {
+                self.state().outage.extend(self.now());
             }
             has_last_failed = !answers;
 
@@ -150,7 +155,9 @@ impl Watch {
 
     /// Handles the workloads whose pods have changed: records a lowest number of ready pods, and its end.
     pub(super) fn pods_changed(&self, state: &mut State) {
+        self.note_incidents(state);
         while let Some(index) = state.pods.changed.pop_first() {
+            self.note_cause(state, index);
             if state.pods.workloads[index].role != Role::Moves {
                 continue;
             }
@@ -172,7 +179,7 @@ impl Watch {
                 state.short.remove(&index);
             }
             let is_lasting = false;
-            if let Some(reading) = state.new_reading(index, is_lasting) {
+            if let Some(reading) = state.new_reading(index, is_lasting, self.now()) {
                 self.record_reading(state.pods.name(index), reading, Duration::ZERO);
             }
         }
@@ -201,7 +208,7 @@ impl Watch {
             for index in state.lasting_shortages(self.now()) {
                 state.short.remove(&index);
                 let is_lasting = true;
-                if let Some(reading) = state.new_reading(index, is_lasting) {
+                if let Some(reading) = state.new_reading(index, is_lasting, self.now()) {
                     let ago = self.now() - state.pods.workloads[index].changed_at;
                     self.record_reading(state.pods.name(index), reading, ago);
                 }
@@ -253,8 +260,11 @@ impl State {
     }
 
     /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
-    fn new_reading(&mut self, index: WorkloadId, is_lasting: bool) -> Option<Reading> {
+    fn new_reading(&mut self, index: WorkloadId, is_lasting: bool, now: Duration) -> Option<Reading> {
         let before = self.pods_before(index).min(self.expected_pods(index));
+        // Accepted crashes are still the run's downtime.
+        let unrelated = self.unrelated(index, now).filter(|found| found.cause != Cause::Accepted);
+        let before = unrelated.map_or(before, |found| found.lower(before));
         let wanted = self.pods_wanted(index).min(self.expected_pods(index));
         let workload = &mut self.pods.workloads[index];
         let ready = workload.ready;

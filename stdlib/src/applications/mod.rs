@@ -12,7 +12,7 @@
 //!                       exclusion.rs a drained node is out of the load balancers whenever they can spare it
 //! ```
 //!
-//! `rules.rs` has the decisions, which the forecast also uses.
+//! `rules.rs` has the decisions, which the forecast also uses. `health/` judges whether a workload has recovered.
 //!
 //! A turn reserves all pods of its node at once, because two drains could otherwise deadlock. The recovery
 //! timeout restarts with each pod that becomes ready, because large workloads need longer. Only stateless
@@ -27,6 +27,7 @@ mod failed_create;
 mod follow;
 pub mod gates;
 mod harm;
+pub(crate) mod health;
 mod images;
 mod injectors;
 mod lookups;
@@ -96,6 +97,12 @@ pub(crate) struct Watch {
 struct State {
     pods: Pods,
     notes: Notes,
+    inventory: Arc<Inventory>,
+    /// The nodes that the plan drains.
+    planned_drains: BTreeSet<String>,
+    outage: health::history::Outage,
+    /// Whether the run had made changes before this process began to follow the pods.
+    has_missed_changes: bool,
     sight: follow::Sight,
     /// Whether this process has listed the pods.
     has_listed: bool,
@@ -144,7 +151,14 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
 
     // A run that continues has notes already. The state is derived from them.
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
-    let mut state = State { notes, ..State::default() };
+    let has_missed_changes = notes.changes.has_begun;
+    let mut state =
+        State { notes, has_missed_changes, inventory: session.inventory.clone(), ..State::default() };
+    state.planned_drains.extend(drains.values().cloned());
+    for (name, history) in &state.notes.history {
+        let index = state.pods.add_name(name);
+        state.pods.workloads[index].history.clone_from(history);
+    }
     state.notes.left_out_nodes.extend(session.inventory.excluded.iter().cloned());
     state.untried.extend(session.inventory.nodes.keys().cloned());
     for node in &noted {
@@ -209,8 +223,19 @@ impl Watch {
     }
 
     fn apply(&self, state: &mut State, event: &Event) {
+        let had_begun = state.notes.changes.has_begun;
         for node in state.notes.add(&self.plan, event) {
             state.note_changed(&node, self.now());
+        }
+
+        // The run may have waited days for its window.
+        if !had_begun && state.notes.changes.has_begun && state.has_listed {
+            self.note_flapping(state, &Default::default());
+        }
+        if let Event::WorkFound { step, .. } | Event::StepDone { step, .. } | Event::StepFailed { step, .. } =
+            event
+        {
+            state.outage.follow(self.plan.step(*step), matches!(event, Event::WorkFound { .. }), self.now());
         }
 
         if let Event::StepDone { step, .. } = event
@@ -286,6 +311,8 @@ impl Applications for Watch {
             if !needs_pods {
                 // The run can still find unplanned work.
                 self.await_first_look().await;
+                let mut state = self.state();
+                state.has_missed_changes = state.notes.changes.has_begun;
             }
             self.follow_pods().await;
         };

@@ -127,6 +127,7 @@ impl Watch {
             let settle = if parts(name).1 == "DaemonSet" { settle } else { Duration::ZERO };
             let reason = match &pod {
                 Some(pod) if pod.is_steady(settle, self.now()) => continue,
+                Some(pod) if self.state().is_unrelated(pod, self.now()) => continue,
                 Some(Pod { ready_since: Some(_), .. }) => {
                     let reason =
                         format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));

@@ -2,6 +2,7 @@
 
 use super::baseline::Verdict;
 use super::follow::Sight;
+use super::health::Evidence;
 use super::pods::WorkloadId;
 use super::waiting::Look;
 use super::workloads::Moment;
@@ -11,13 +12,13 @@ use crate::verb::*;
 impl State {
     /// Returns whether a workload lacks pods that it had, or has further ones that are not Ready yet. The playbook may have created them.
     fn lacks_pods(&self, index: WorkloadId, node: &str, now: Duration) -> bool {
-        let workload = &self.pods.workloads[index];
-        let is_accepted = self.notes.before_accepting.contains_key(self.pods.name(index));
-        let existing = if is_accepted || !workload.is_awaited() { 0 } else { workload.living };
-        let existing = existing.saturating_sub(workload.displaced());
+        let mut evidence = Evidence { unawaited_on: None, ..self.watched_evidence(index, now) };
+        let existing = if evidence.accepted.is_some() { 0 } else { self.pods.workloads[index].living };
+        let needed = evidence.had().saturating_sub(self.taken_by_others(index, node, 0)).max(existing);
 
-        let needed = self.need(index).saturating_sub(self.taken_by_others(index, node, 0));
-        workload.steady(now) + self.stranded_pods(index) < needed.max(existing)
+        evidence.before.ready = needed;
+        evidence.now.wanted = evidence.now.wanted.max(needed);
+        evidence.is_degraded()
     }
 }
 
@@ -41,6 +42,8 @@ impl Watch {
             answer => answer?,
         }
 
+        self.refuse_crashes().await?;
+
         let node = args::node_of(cx)?;
         let obstacle = {
             let mut state = self.state();
@@ -48,8 +51,9 @@ impl Watch {
             if let Some(wait) = state.waits.get_mut(&cx.key) {
                 wait.limit = Some(cx.timeout);
             }
+            let suspect = state.suspect(|index| workloads.contains(&index), self.now());
             workloads.retain(|index| state.lacks_pods(*index, node, self.now()));
-            state.first_shortage(workloads, self.now())
+            state.first_shortage(workloads, self.now()).or(suspect)
         };
         let Some(obstacle) = obstacle else { return Ok(Some(Verdict::Passes(Vec::new()))) };
 

@@ -6,13 +6,15 @@ use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use engine::harm::Reading;
-use indexmap::IndexMap;
+use engine::workload_history::History;
+use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::HEAD_START;
 use super::controller::Controller;
-use crate::api::PodObject;
+use super::health::history::Incident;
+use crate::api::{Exit, PodObject};
 use crate::verb::*;
 use crate::workload::{self, PodIdentity};
 
@@ -60,6 +62,8 @@ pub(super) struct Pods {
     taken: HashMap<String, BTreeMap<String, u32>>,
     /// The workloads whose pods have changed since this set was emptied.
     pub(super) changed: BTreeSet<WorkloadId>,
+    /// The changes that are not in the history yet.
+    pub(super) incidents: Vec<(Incident, Pod)>,
 }
 
 #[derive(Default)]
@@ -98,6 +102,13 @@ pub(super) struct Pod {
     pub(super) is_leaving: bool,
     /// Whether kup has taken it out of its ReplicaSet.
     pub(super) is_replaced: bool,
+    /// Whether it lacks its image, a Secret or a ConfigMap.
+    pub(super) cannot_start: bool,
+    /// Its place in [`Workload::revisions`].
+    pub(super) revision: Option<usize>,
+    pub(super) exit: Option<Box<Exit>>,
+    /// Whether it was steady after its last exit, but is not Ready now.
+    was_steady: bool,
 }
 
 /// What a drain needs of a pod that is being deleted.
@@ -111,6 +122,10 @@ pub(crate) struct Ending {
 impl Pod {
     pub(super) fn is_ending(&self) -> bool {
         self.ending.is_some()
+    }
+
+    pub(super) fn can_run(&self) -> bool {
+        !self.is_homeless && !self.cannot_start
     }
 
     /// Returns whether it has been Ready for long enough.
@@ -201,9 +216,21 @@ pub(super) struct Workload {
     pub(super) lowest: Option<u32>,
     /// The last reading that it has recorded.
     pub(super) reading: Option<Reading>,
+    /// Its living pods.
+    uids: BTreeSet<Arc<str>>,
+    /// The pod templates that this process has seen: the ReplicaSets of a Deployment, or else the revision hashes.
+    pub(super) revisions: IndexSet<String>,
+    pub(super) history: History,
+    /// Whether this process has seen a pod repeat its crash.
+    pub(super) has_crashed_again: bool,
 }
 
 impl Workload {
+    /// Returns the revision that someone else is rolling out.
+    pub(super) fn rolling_revision(&self) -> Option<usize> {
+        self.revisions.get_index_of(self.history.rollout.as_ref()?)
+    }
+
     /// Returns whether kup waits for its pods.
     pub(super) fn is_awaited(&self) -> bool {
         !self.has_ignored_pods
@@ -269,6 +296,15 @@ impl Pods {
     pub(super) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
         uids.map(|uid| &self.by_uid[uid])
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = WorkloadId> + use<> {
+        (0..self.workloads.len()).map(WorkloadId)
+    }
+
+    /// Returns the living pods of a workload.
+    pub(super) fn of(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+        self.workloads[workload].uids.iter().map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the living pods of a workload that are not Ready.
@@ -382,6 +418,24 @@ impl Pods {
             return;
         }
 
+        if let Some(old) = old.as_ref().filter(|old| !old.is_ending()) {
+            if old.proves_revision(now)
+                && self.workloads[old.workload]
+                    .rolling_revision()
+                    .is_some_and(|rolling| old.revision == Some(rolling))
+            {
+                self.incidents.push((Incident::Proven, old.clone()));
+            }
+            if new.as_ref().is_none_or(Pod::is_ending)
+                && !old.is_leaving
+                && let Some(target) = status.condition("DisruptionTarget").filter(|one| one.status == "True")
+            {
+                let is_preempted =
+                    target.reason.parse::<String>().is_ok_and(|why| why == "PreemptionByScheduler");
+                self.incidents.push((Incident::Evicted { is_preempted }, old.clone()));
+            }
+        }
+
         // Replace the pod, which also updates the numbers of its workload.
         self.remove(&metadata.uid);
         for workload in old.iter().chain(&new).map(|pod| pod.workload) {
@@ -408,6 +462,11 @@ impl Pods {
         });
         let is_ending = ending.is_some();
 
+        let exit = if is_ending { None } else { object.last_exit().map(Box::new) };
+        let has_exited =
+            old.is_some_and(|old| exit.as_ref().map(|new| new.at) > old.exit.as_ref().map(|old| old.at));
+        let was_steady = old.is_some_and(|old| old.was_steady || old.is_steady(SETTLE, now));
+
         // For a known pod, kup uses the time at which it has seen it become Ready. For a new one, it uses the age of the condition.
         let mut ready_since = None;
         if let Some(ready) = status.condition("Ready")
@@ -415,6 +474,7 @@ impl Pods {
             && !is_ending
         {
             ready_since = Some(match old {
+                Some(_) if has_exited => now,
                 Some(old) => old.ready_since.unwrap_or(now),
                 // A simulated cluster begins at the same moment as its clock. Its first pods stand for old ones.
                 None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
@@ -429,21 +489,41 @@ impl Pods {
             _ => self.index_of_workload(object),
         };
 
+        let known_revisions = self.workloads[workload].revisions.len();
+        let revision = match old {
+            Some(old) if old.workload == workload => old.revision,
+            _ => revision_of(object).map(|name| self.workloads[workload].revisions.insert_full(name).0),
+        };
+
+        let is_failing = ready_since.is_none() && !is_ending && status.shows_failure();
         let has_version = ready_since.is_none() && !is_ending && !metadata.resource_version.is_empty();
-        Pod {
+        let pod = Pod {
             name: old.map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
             workload,
             node: if spec.node_name.is_empty() { None } else { Some(self.index_of_node(&spec.node_name)) },
             ready_since,
             unready_version: has_version.then(|| Arc::from(&*metadata.resource_version)),
             ending,
-            is_failing: ready_since.is_none() && !is_ending && status.shows_failure(),
+            is_failing,
             is_homeless: status
                 .condition("PodScheduled")
                 .is_some_and(|scheduled| scheduled.status == "False"),
             is_leaving: old.is_some_and(|old| old.is_leaving),
             is_replaced: metadata.annotations.replaced.is_some(),
+            cannot_start: is_failing && status.cannot_start(),
+            revision,
+            exit,
+            was_steady: was_steady && !has_exited && ready_since.is_none(),
+        };
+
+        // A pod that never becomes steady is simply missing. Many crash a few times while they wait for another one.
+        if has_exited && was_steady {
+            self.incidents.push((Incident::Exit, pod.clone()));
         }
+        if revision == Some(known_revisions) {
+            self.incidents.push((Incident::NewRevision, pod.clone()));
+        }
+        pod
     }
 
     /// Removes the pods that a complete list does not have.
@@ -474,6 +554,7 @@ impl Pods {
             workload.ending += 1;
         } else {
             workload.living += 1;
+            workload.uids.insert(uid.clone());
         }
         // A ready pod is either leaving or available. An available one is also reserved if a drain is about to take it.
         match pod.ready_since {
@@ -515,6 +596,7 @@ impl Pods {
             workload.ending -= 1;
         } else {
             workload.living -= 1;
+            workload.uids.remove(uid);
         }
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving -= 1,
@@ -599,4 +681,13 @@ impl Pods {
         }
         index
     }
+}
+
+fn revision_of(object: &PodObject<'_>) -> Option<String> {
+    let owner = object.metadata.owner_references.iter().flatten().find(|owner| api::is_controller(owner))?;
+    if owner.kind == "ReplicaSet" {
+        return Some(owner.name.clone());
+    }
+    let mut labels: BTreeMap<String, String> = object.metadata.labels.parse().unwrap_or_default();
+    labels.remove("controller-revision-hash")
 }

@@ -4,6 +4,7 @@
 use engine::applications::Noted;
 
 use super::controller::title;
+use super::health::{Evidence, Excuse, Health, judge};
 use super::pods::WorkloadId;
 use super::waiting::{Look, Obstacle};
 use super::workloads::Moment;
@@ -38,51 +39,37 @@ impl Action for WaitApplications {
                 reason.lets_next_begin = watch.lets_next_begin(node).await;
                 pending(&Value::None, reason, again)
             }
-            None => Progress::Noted(watch.state().summary(node, watch.settings.only_warns_at(node))),
+            None => {
+                Progress::Noted(watch.state().summary(node, watch.settings.only_warns_at(node), watch.now()))
+            }
         })
     }
 }
 
 impl State {
-    /// Returns the workloads of a node that have fewer ready pods than they need, without those that other nodes have taken.
-    /// `pods` counts the pods of a workload, and `lost` those that it may lack although it had them before the drain.
-    fn short_workloads(
-        &self,
-        node: &str,
-        pods: impl Fn(WorkloadId) -> u32,
-        lost: impl Fn(WorkloadId) -> u32,
-    ) -> Vec<WorkloadId> {
+    /// Returns the evidence for each workload that the drain of a node has moved.
+    fn moved_from(&self, node: &str, now: Duration) -> Vec<(WorkloadId, Evidence)> {
         let Some(note) = self.notes.nodes.get(node) else { return Vec::new() };
 
-        let mut short = Vec::new();
+        let mut moved = Vec::new();
         for name in note.takes.keys() {
             let Some(index) = self.pods.id_of(name) else { continue };
-            // Both numbers can mean the same pod.
-            let lacked = note.lacked.get(name).copied().unwrap_or(0).max(lost(index));
-            let excused = lacked + self.taken_by_others(index, node, 0);
-            if pods(index) + excused < self.need(index) {
-                short.push(index);
-            }
+            // The node has its own `health` setting.
+            let mut evidence = Evidence { unawaited_on: None, ..self.watched_evidence(index, now) };
+            // The pods that it lacked before the drain can be the ones that are excused anyway.
+            let excused =
+                evidence.excluded + evidence.had() - self.without_unrelated(index, evidence.had(), now);
+            let lacked = note.lacked.get(name).map_or(0, |lacked| lacked.saturating_sub(excused));
+            evidence.awaited_elsewhere = lacked + self.taken_by_others(index, node, 0);
+            moved.push((index, evidence));
         }
-        short
-    }
-
-    /// Returns how many pods of a workload wait for the repair of a node that is left out. A StatefulSet does not replace them.
-    pub(super) fn stranded_pods(&self, index: WorkloadId) -> u32 {
-        let unready = self.unready_on_left_out_nodes(index);
-        if unready == 0 {
-            return 0;
-        }
-
-        let workload = &self.pods.workloads[index];
-        let missing = workload.size().saturating_sub(workload.available());
-        unready.min(self.without_new_node(index, missing))
+        moved
     }
 
     /// Returns the workloads for which a node waits after its drain.
     pub(super) fn recovering_workloads(&self, node: &str, now: Duration) -> Vec<WorkloadId> {
-        let steady = |index: WorkloadId| self.pods.workloads[index].steady(now);
-        self.short_workloads(node, steady, |index| self.stranded_pods(index))
+        let moved = self.moved_from(node, now).into_iter();
+        moved.filter(|(_, evidence)| evidence.is_degraded()).map(|(index, _)| index).collect()
     }
 
     /// Describes one of the workloads that are `short` of pods.
@@ -98,14 +85,19 @@ impl State {
     }
 
     /// Returns the result of the step.
-    fn summary(&mut self, node: &str, only_warns: bool) -> Note {
+    fn summary(&mut self, node: &str, only_warns: bool, now: Duration) -> Note {
         let mut warnings = self.new_warnings();
         let Some(note) = self.notes.nodes.get(node) else {
             return Note::from("no pods were recorded before the drain").with_warnings(warnings);
         };
 
-        let short = self.short_workloads(node, |index| self.pods.workloads[index].available(), |_| 0);
-        let short: Vec<String> = short.into_iter().map(|index| title(self.pods.name(index))).collect();
+        let mut short = Vec::new();
+        for (index, mut evidence) in self.moved_from(node, now) {
+            evidence.now.ready = self.pods.workloads[index].available();
+            if matches!(judge(&evidence), Health::Degraded | Health::Excused(Excuse::Excluded)) {
+                short.push(title(self.pods.name(index)));
+            }
+        }
         if !short.is_empty() {
             warnings.push(format!("kup does not wait for the pods of {}", first_of(&short, MOST_NAMED)));
         }
@@ -142,6 +134,8 @@ impl Watch {
             return Ok(Look::Ready);
         }
 
+        self.refuse_crashes().await?;
+
         // First the workloads, which need no request while pods are missing.
         let workloads: Vec<WorkloadId> = {
             let state = self.state();
@@ -163,6 +157,9 @@ impl Watch {
         if let Some(live) = api::find_live_node(&self.kube, node).await?
             && let Some(obstacle) = self.obstacle_on_node(&live, &note).await?
         {
+            return Ok(Look::Blocked(obstacle));
+        }
+        if let Some(obstacle) = self.state().suspect(|_| true, self.now()) {
             return Ok(Look::Blocked(obstacle));
         }
         Ok(self.obstacle_of_operators(node, &note).await?.map_or(Look::Ready, Look::Blocked))

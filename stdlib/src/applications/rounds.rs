@@ -112,6 +112,13 @@ impl State {
             is_just_counted && counts.size == 2 && workload.living > 2 && counts.keeps_last_pod()
         });
 
+        if !matches!(decision, Decision::Wait(_))
+            && let Some(obstacle) =
+                self.pods.node_of(pod).and_then(|node| self.held_on(node, Some(index), now))
+        {
+            return Answer::Wait(obstacle);
+        }
+
         match decision {
             Decision::Evict if is_successor => Answer::Successor,
             Decision::Evict => Answer::Evict,
@@ -206,6 +213,8 @@ impl Watch {
             let workload = state.pods.get(uid).map(|pod| pod.workload);
             workload.filter(|index| state.pods.workloads[*index].role == Role::Moves)
         };
+
+        self.refuse_crashes_beside(node).await?;
 
         // The rules need its budget and its controller.
         if let Some(index) = workload {

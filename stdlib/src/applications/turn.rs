@@ -175,6 +175,8 @@ impl Watch {
             return Ok(look);
         }
 
+        self.refuse_crashes_beside(node).await?;
+
         // A first check needs no lock, so a node that must wait does not hold up other lanes.
         let workloads: Vec<WorkloadId> =
             self.state().workloads_on(node, self.now()).map(|(index, _)| index).collect();
@@ -232,8 +234,8 @@ impl Watch {
                     before: Some(note),
                     counts,
                     objects,
-                    baseline: None,
                     traffic,
+                    ..Noted::default()
                 },
             );
         }
@@ -244,7 +246,8 @@ impl Watch {
     /// Returns the first workload for which the drain of a node must wait, and notes its size.
     fn obstacle_of_workloads(&self, state: &mut State, node: &str) -> Option<Obstacle> {
         self.count_accepted(state, node);
-        let obstacle = state.obstacle_to_turn(node, self.now())?;
+        let obstacle =
+            state.obstacle_to_turn(node, self.now()).or_else(|| state.held_on(node, None, self.now()))?;
         if self.settings.only_warns_at(node) {
             return None;
         }

@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns whether the rules apply to a workload.
-    fn is_protected(&self, index: WorkloadId) -> bool {
+    pub(super) fn is_protected(&self, index: WorkloadId) -> bool {
         let workload = &self.pods.workloads[index];
         workload.is_awaited()
             && workload.controller.as_ref().is_none_or(|(controller, _)| !controller.is_deleted)
@@ -101,9 +101,14 @@ impl State {
         let workload = &self.pods.workloads[index];
         let (_, kind, _) = parts(self.pods.name(index));
         let count = self.count(index);
+        let mut need = self.need_with(index, count);
+        // Other kinds often need a majority, whoever has taken the missing pods.
+        if has_equal_pods(kind) {
+            need = self.without_unrelated(index, need, now);
+        }
         Counts {
             size: workload.size().saturating_sub(workload.displaced()),
-            need: self.need_with(index, count),
+            need,
             available: workload.available(),
             steady: workload.steady(now),
             has_budget: workload.has_budget,

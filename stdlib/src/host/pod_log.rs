@@ -45,6 +45,23 @@ pub(crate) fn since(log: &str, start: Timestamp) -> String {
     Vec::from_iter(log.lines().filter(|line| !is_older(line))).join("\n")
 }
 
+/// Returns the last messages up to a second since the Unix epoch, without the runtime's `TIME STREAM TAG` prefix.
+pub(crate) fn last_before(log: &str, end: i64, most: usize) -> String {
+    let mut lines = Vec::new();
+    for line in log.lines() {
+        if let [time, _, _, message] = Vec::from_iter(line.splitn(4, ' '))[..]
+            && let Ok(time) = time.parse::<Timestamp>()
+            && time.as_second() <= end
+        {
+            lines.push((time, message));
+        }
+    }
+
+    lines.sort_by_key(|(time, _)| *time);
+    let last = lines.iter().skip(lines.len().saturating_sub(most));
+    Vec::from_iter(last.map(|(_, message)| *message)).join("\n")
+}
+
 /// Returns the error with which a component of the control plane has ended; empty if its log has none.
 pub(crate) async fn of_component(host: &Host, component: &str) -> Reason {
     let pod = format!("{component}-{}", host.name);
@@ -63,5 +80,8 @@ mod tests {
                    2026-12-28T18:16:08.7+01:00 stderr F error: no such file\n";
         let last = since(log, "2026-12-28T17:16:08Z".parse().unwrap());
         assert_eq!(cause::decisive_line(&last), Some("no such file"));
+
+        let crash: Timestamp = "2026-12-28T17:10:00Z".parse().unwrap();
+        assert_eq!(last_before(log, crash.as_second(), 5), "Error: no route to host");
     }
 }

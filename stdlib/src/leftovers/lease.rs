@@ -7,7 +7,7 @@ use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 
 use crate::verb::*;
 
-pub(super) const LEASE: &str = "kup-unfinished";
+pub(super) const LEASE: &str = api::lease::LEASE;
 
 /// Reads all records.
 pub(super) async fn annotations(kube: &kube::Client) -> Result<BTreeMap<String, String>> {

@@ -5,7 +5,7 @@
 //! ```text
 //! note, save:  list the workloads -> the journal, and CLUSTER-RUN-workloads.json for other runs
 //! wait:        list them again    -> the watch of the applications judges them
-//! check:       list them again    -> worse if fewer pods are ready than in the file, and fewer than are wanted now
+//! check:       list them again    -> the same judge compares them with the file, once
 //! ```
 
 use std::collections::BTreeMap;
@@ -15,12 +15,12 @@ use engine::applications::{Baseline, Count};
 use engine::plan;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::api::{Api, ListParams, ObjectMeta};
 use serde::Serialize;
 
-use crate::applications::baseline::{Reported, Verdict};
-use crate::applications::{Watch, annotations, title};
+use crate::applications::baseline::Verdict;
+use crate::applications::health::listed::{self, Workloads};
+use crate::applications::health::{self, Health};
+use crate::applications::{Watch, title};
 use crate::checks::MOST_NAMED;
 use crate::components::installers::is_kubeadm;
 use crate::etcd::snapshot::unprivileged;
@@ -62,27 +62,25 @@ struct Saved {
     workloads: Vec<Workload>,
 }
 
-/// The state of a workload.
+/// A workload in the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Workload {
     kind: String,
     name: String,
     wanted: i32,
     ready: i32,
-    /// Whether an annotation exempts it from the waits. The file does not have this.
-    #[serde(skip)]
-    is_ignored: bool,
-    /// The selector of its pods. The file does not have it.
-    #[serde(skip)]
-    selector: LabelSelector,
 }
 
 impl Workload {
-    fn new(kind: &str, metadata: &ObjectMeta, selector: &LabelSelector, wanted: i32, ready: i32) -> Workload {
-        let kind = kind.to_string();
-        let name = api::full_name(metadata);
-        let is_ignored = annotations::ignores(api::annotation(metadata, annotations::HEALTH));
-        Workload { kind, name, wanted, ready, is_ignored, selector: selector.clone() }
+    fn new(key: &str, count: Count) -> Workload {
+        let (namespace, rest) = key.split_once('/').unwrap_or_default();
+        let (kind, name) = rest.split_once('/').unwrap_or_default();
+        Workload {
+            kind: kind.to_string(),
+            name: format!("{namespace}/{name}"),
+            wanted: count.wanted as i32,
+            ready: count.ready as i32,
+        }
     }
 
     /// Returns its name in the notes of a run.
@@ -93,16 +91,10 @@ impl Workload {
     fn count(&self) -> Count {
         Count { ready: self.ready.unsigned_abs(), wanted: self.wanted.unsigned_abs(), may_stop: false }
     }
+}
 
-    /// Returns a pod that is not Ready, with its node and the cause.
-    async fn pod_not_ready(&self, cx: &Context) -> Problem {
-        let (namespace, _) = self.name.split_once('/')?;
-        find_unready(cx, namespace, &self.selector, not_ready_anywhere).await
-    }
-
-    fn text(&self) -> String {
-        format!("{} {}: {} of {} pods are ready", self.kind, self.name, self.ready, self.wanted)
-    }
+fn describe(name: &str, count: Count) -> String {
+    format!("{}: {} of {} pods are ready", title(name), count.ready, count.wanted)
 }
 
 impl Saved {
@@ -183,7 +175,8 @@ impl Action for SaveWorkloads {
 /// Counts the pods of all workloads, and writes the numbers to the journal. Only the journal moves with a run to another machine.
 async fn note(cx: &Context) -> Result<Saved> {
     let optional = if has_folder(cx, "into") { Vec::new() } else { optional_kinds(cx, &BTreeMap::new()) };
-    let workloads = list(&api::client(&cx.ports)?, &optional).await?;
+    let all = list(&api::client(&cx.ports)?, &optional).await?;
+    let workloads = all.iter().map(|(name, row)| Workload::new(name, row.count)).collect();
     let at = timestamp(cx.ports.clock.wall()).to_string();
     let saved = Saved { cluster: cx.inventory.cluster.clone(), run: cx.run_id.to_string(), at, workloads };
     if let Some(watch) = Watch::of(cx) {
@@ -240,7 +233,7 @@ impl Action for WaitWorkloads {
         };
 
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
-        let summary = summary(&before, compare(&before, &now, cx.inventory.excluded.len()).0.notes);
+        let summary = summary(&before, compare(cx, &before, &now).0.notes);
         let again = if worse.is_some() { POLL_INTERVAL } else { next_poll(cx, CONFIRMATION) };
         match steady(passes, worse, AS_BEFORE, &summary, again) {
             Progress::Done(_) => {
@@ -269,31 +262,25 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
 }
 
 /// Returns a baseline in which each workload has all its pods.
-fn complete(cx: &Context, now: &[Workload]) -> Baseline {
+fn complete(cx: &Context, now: &Workloads) -> Baseline {
     let mut workloads = BTreeMap::new();
-    for row in now {
-        let count = row.count();
-        workloads.insert(row.key(), Count { ready: count.wanted, ..count });
+    for (name, row) in now {
+        workloads.insert(name.clone(), Count { ready: row.count.wanted, ..row.count });
     }
     Baseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
 }
 
 /// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
-async fn judge(cx: &Context, before: &Baseline, now: &[Workload]) -> Result<Verdict> {
+async fn judge(cx: &Context, before: &Baseline, now: &Workloads) -> Result<Verdict> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
-        let mut all = Vec::new();
-        for row in now {
-            let name = row.key();
-            let before = before.workloads.get(&name).copied();
-            all.push(Reported { name, now: row.count(), before, is_ignored: row.is_ignored });
-        }
-        return watch.judge_all(cx, &all, &remark).await;
+        return watch.judge_all(cx, before, now, &remark).await;
     }
 
-    let (found, first) = compare(before, now, cx.inventory.excluded.len());
+    let (found, first) = compare(cx, before, now);
     let Some(first) = first else { return Ok(Verdict::Passes(Vec::new())) };
-    let pod = first.pod_not_ready(cx).await.unwrap_or_default();
+    let (namespace, _) = first.split_once('/').unwrap_or_default();
+    let pod = find_unready(cx, namespace, &now[first].selector, not_ready_anywhere).await.unwrap_or_default();
     let reason = Reason::from(join_first(&found.against)).because(pod);
     Ok(Verdict::Waits(ending_with(&reason, &remark)))
 }
@@ -306,14 +293,17 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     };
     let now = list(&api::client(&cx.ports)?, &[]).await?;
     let Some(before) = before else {
-        let unready: Vec<String> =
-            now.iter().filter(|row| row.ready < row.wanted).map(Workload::text).collect();
+        let unready = now.iter().filter(|(_, row)| row.count.ready < row.count.wanted);
+        let unready = Vec::from_iter(unready.map(|(name, row)| describe(name, row.count)));
         return Ok(match unready.as_slice() {
             [] => format!("all pods of {} are ready", count(now.len(), "workload")),
             some => format!("{}; there is no baseline to compare with", join_first(some)),
         });
     };
-    let (Findings { against, notes, .. }, _) = compare(&before, &now, cx.inventory.excluded.len());
+    if let Some(watch) = Watch::of(cx) {
+        watch.refuse_crashes().await?;
+    }
+    let (Findings { against, notes, .. }, _) = compare(cx, &before, &now);
     if against.is_empty() {
         return Ok(summary(&before, notes));
     }
@@ -394,58 +384,51 @@ fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static
     kinds
 }
 
-async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Vec<K>> {
-    let what = format!("list the {kind}s");
-    let tolerated: &[u16] = if optional.contains(&kind) { &[403] } else { &[] };
-    let objects = Api::<K>::all(kube.clone());
-    let mut all = Vec::new();
-    if !api::pages_unless(tolerated, &what, &objects, ListParams::default(), |one: K| all.push(one)).await? {
+async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Workloads> {
+    let all = listed::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
+    if all.is_none() {
         warn_in_step(format!(
-            "kup is not allowed to {what}, so it does not wait for them; reapply the output of `kup rbac`"
+            "kup is not allowed to list the {kind}s, so it does not wait for them; reapply the output of `kup rbac`"
         ));
     }
-    Ok(all)
+    Ok(all.unwrap_or_default())
 }
 
-async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Vec<Workload>> {
+async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Workloads> {
     let (deployments, daemons, sets) = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", optional),
         list_kind::<DaemonSet>(kube, "DaemonSet", optional),
         list_kind::<StatefulSet>(kube, "StatefulSet", optional),
     )?;
-    let deployments = deployments.iter().map(|d| {
-        let ready = d.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or_default();
-        Workload::new("Deployment", &d.metadata, &d.spec.selector, d.spec.replicas.unwrap_or(1), ready)
-    });
-    let daemons = daemons.iter().map(|d| {
-        let status = d.status.as_ref();
-        let (wanted, ready) = status.map_or((0, 0), |s| (s.desired_number_scheduled, s.number_ready));
-        Workload::new("DaemonSet", &d.metadata, &d.spec.selector, wanted, ready)
-    });
-    let sets = sets.iter().map(|s| {
-        let ready = s.status.as_ref().and_then(|s| s.ready_replicas).unwrap_or_default();
-        Workload::new("StatefulSet", &s.metadata, &s.spec.selector, s.spec.replicas.unwrap_or(1), ready)
-    });
-    Ok(deployments.chain(daemons).chain(sets).collect())
+    Ok(deployments.into_iter().chain(daemons).chain(sets).collect())
 }
 
-/// Returns findings for the workloads that are worse than before, and the first one of them. A workload that was scaled since
-/// then does not count as worse. The pods of a DaemonSet may be missing on left-out nodes.
-fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Findings, Option<&'w Workload>) {
+/// Returns findings for the workloads that are worse than before, and the name of the first one.
+fn compare<'w>(cx: &Context, before: &Baseline, now: &'w Workloads) -> (Findings, Option<&'w str>) {
     let mut findings = Findings::default();
     let mut first = None;
     let mut gone = before.workloads.clone();
-    let missing = |row: &Workload| if row.kind == "DaemonSet" { left_out as u32 } else { 0 };
-    for row in now {
-        let count = row.count();
-        match gone.remove(&row.key()) {
-            Some(was) if count.ready + missing(row) < count.wanted.min(was.ready) => {
-                findings.refuse_text(format!("{} (was {} of {})", row.text(), was.ready, was.wanted));
-                first = first.or(Some(row));
+    for (name, row) in now {
+        let text = describe(name, row.count);
+        let is_complete = row.count.ready >= row.count.wanted;
+        let Some(was) = gone.remove(name) else {
+            if !is_complete {
+                findings.note(format!("{text} (new workload)"));
             }
-            Some(_) if row.ready < row.wanted => findings.note(row.text()),
-            None if row.ready < row.wanted => findings.note(format!("{} (new workload)", row.text())),
-            Some(_) | None => {}
+            continue;
+        };
+
+        let evidence = row.evidence(cx, name, was);
+        if evidence.is_degraded() {
+            findings.refuse_text(format!("{text} (was {} of {})", was.ready, was.wanted));
+            first = first.or(Some(name.as_str()));
+            continue;
+        }
+        match health::judge(&evidence) {
+            Health::Healthy if is_complete => {}
+            Health::Healthy | Health::Degraded => findings.note(text),
+            Health::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
+            Health::Suspect | Health::Crashing => findings.note(format!("{text} (crashed recently)")),
         }
     }
     gone.keys().for_each(|name| findings.note(format!("{} was deleted", title(name))));

@@ -8,6 +8,7 @@ use runtime::applications::OnWait;
 
 use super::round::Round;
 use super::{ADMISSION, Regression, WORKLOAD, pause};
+use crate::applications::Watch;
 use crate::node_test::facts::TEST;
 use crate::node_test::{Tester, outcome};
 use crate::verb::*;
@@ -74,6 +75,9 @@ pub(super) async fn compare(
     let mut saved = 0;
 
     loop {
+        if let Some(watch) = Watch::of(cx) {
+            watch.refuse_crashes().await?;
+        }
         let round = Round::of(cx, tester, &expected).await;
         let now = clock.now();
         let waited = now.saturating_sub(began);
@@ -124,6 +128,9 @@ pub(super) async fn compare(
                     "its update strategy is OnDelete"
                 };
                 warnings.push(format!("{name} was not fully tested because {why}; run std/validate when all its pods are updated"));
+            }
+            if let Some(watch) = Watch::of(cx) {
+                watch.await_stability(cx, waiting).await?;
             }
             return Ok(Round { warnings, ..round });
         }

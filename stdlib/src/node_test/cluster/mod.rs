@@ -39,6 +39,7 @@ use runtime::session::Session;
 use self::round::Round;
 use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
 use super::{Tester, outcome, policy};
+use crate::applications::health::listed::{Before, without_template};
 use crate::verb::*;
 
 // The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
@@ -149,7 +150,7 @@ impl Tester {
         }
         for name in notes.regressed.iter().flat_map(|finding| &finding.places) {
             if let Some(fact) = expected.get_mut(WORKLOAD).and_then(|all| all.get_mut(name)) {
-                *fact = workloads::without_template(fact);
+                *fact = without_template(fact);
             }
         }
 
@@ -233,10 +234,7 @@ pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, Count> {
     let Some(tester) = Tester::of(cx) else { return BTreeMap::new() };
     let notes = tester.notes();
     let all = notes.cluster.baseline.as_ref().and_then(|baseline| baseline.get(WORKLOAD));
-    all.into_iter()
-        .flatten()
-        .map(|(name, fact)| (name.clone(), workloads::Before::read(fact).count))
-        .collect()
+    all.into_iter().flatten().map(|(name, fact)| (name.clone(), Before::read(fact).count)).collect()
 }
 
 /// Fails if an unchanged node fails a test because the whole cluster has regressed since the last checkpoint. Otherwise the run's

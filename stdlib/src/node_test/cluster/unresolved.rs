@@ -4,18 +4,15 @@
 use engine::claim::Name;
 use engine::node_test::Facts;
 use engine::plan::{Plan, Step};
-use k8s_openapi::api::coordination::v1::Lease;
-use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use runtime::session::Session;
 use serde::Serialize;
 
-use super::workloads::{Before, without_template};
 use super::{API_SERVICE, WORKLOAD};
+use crate::applications::health::listed::{Before, without_template};
 use crate::finding::ADMISSION;
 use crate::node_test::facts::{self, OK, TEST};
 use crate::verb::*;
 
-const LEASE: &str = "kup-unfinished";
 const ANNOTATION: &str = "kup.dev/regressions";
 
 /// The annotations of an object may have 256 KiB.
@@ -108,24 +105,10 @@ fn is_upgrade(plan: &Plan) -> bool {
 }
 
 async fn read(cx: &Context) -> Result<Option<Record>> {
-    let kube = api::client(&cx.ports)?;
-    let lease = api::find_in::<Lease>(&format!("read the lease {LEASE}"), &kube, api::SYSTEM, LEASE).await;
-    let Some(lease) = if_available(lease)?.flatten() else { return Ok(None) };
-    Ok(api::annotation(&lease.metadata, ANNOTATION).and_then(|text| serde_json::from_str(text).or_log()))
+    api::lease::read(&api::client(&cx.ports)?, ANNOTATION).await
 }
 
 /// Replaces or removes the record.
 pub(super) async fn write(session: &Session, text: Option<String>) -> Result<()> {
-    let leases = Api::<Lease>::namespaced(api::client(&session.ports)?, api::SYSTEM);
-    let what = format!("write the lease {LEASE}");
-    let patch = Patch::Merge(json!({ "metadata": { "annotations": { ANNOTATION: text } } }));
-    if api::find(&what, leases.patch(LEASE, &PatchParams::default(), &patch)).await?.is_some()
-        || text.is_none()
-    {
-        return Ok(());
-    }
-
-    let annotations = text.map(|text| [(ANNOTATION.to_string(), text)].into());
-    let metadata = ObjectMeta { name: Some(LEASE.to_string()), annotations, ..ObjectMeta::default() };
-    api::call(&what, leases.create(&PostParams::default(), &Lease { metadata, spec: None })).await.map(drop)
+    api::lease::write(&api::client(&session.ports)?, ANNOTATION, text).await
 }

@@ -2,175 +2,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::applications::Count;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use kube::api::{Api, ListParams, ObjectMeta};
+use kube::api::{Api, ListParams};
 use kube::core::Selector;
-use serde_json::value::RawValue;
 
 use super::all_nodes::is_manifest_or_chart;
 use super::round::Round;
 use super::{Regression, WORKLOAD};
-use crate::applications::baseline::Reported;
-use crate::applications::{Watch, annotations, title};
+use crate::applications::health::Evidence;
+use crate::applications::health::listed::{Before, Listed, Workloads, list_kind};
+use crate::applications::{Watch, title};
 use crate::finding::NOT_RECOVERED;
 use crate::health::blame::find_unready;
 use crate::health::pod::not_ready_anywhere;
-use crate::host::hash;
 use crate::node_test::{Tester, facts};
 use crate::verb::*;
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;
 
-/// The fields that kup reads of all three kinds.
-#[derive(Clone, Default, Deserialize)]
-#[serde(default)]
-struct Object {
-    metadata: ObjectMeta,
-    spec: Spec,
-    status: Status,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(default)]
-struct Spec {
-    replicas: Option<u32>,
-    selector: LabelSelector,
-    template: Template,
-    #[serde(rename = "updateStrategy")]
-    update_strategy: Json,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(default)]
-struct Template {
-    metadata: ObjectMeta,
-    spec: Option<Box<RawValue>>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Status {
-    #[serde(alias = "numberReady")]
-    ready_replicas: u32,
-    #[serde(alias = "updatedNumberScheduled")]
-    updated_replicas: u32,
-    replicas: u32,
-    desired_number_scheduled: u32,
-    observed_generation: Option<i64>,
-    conditions: Option<Vec<Json>>,
-}
-
-/// A workload as it is now.
-pub(super) struct Workload {
-    count: Count,
-    /// A hash of its UID and generation.
-    generation: String,
-    /// A hash of its pod template.
-    template: String,
-    /// Whether all its pods are Ready and have that template.
-    is_complete: bool,
-    is_daemon_set: bool,
-    is_on_delete: bool,
-    is_ignored: bool,
-    selector: LabelSelector,
-    /// Why its controller cannot create pods.
-    refusal: Option<String>,
-}
-
-/// A workload in the baseline: `READY WANTED GENERATION TEMPLATE`.
-pub(super) struct Before<'f> {
-    pub(super) count: Count,
-    generation: &'f str,
-    template: &'f str,
-}
-
-impl<'f> Before<'f> {
-    pub(super) fn read(fact: &'f str) -> Before<'f> {
-        let word = |index: usize| fact.split(' ').nth(index).unwrap_or_default();
-        let number = |index: usize| word(index).parse::<u32>().unwrap_or(0);
-        let count = Count { ready: number(0), wanted: number(1), may_stop: false };
-        Before { count, generation: word(2), template: word(3) }
-    }
-}
-
-/// Returns a fact that no rollout excuses. The rollout of a regressed workload is an attempt to repair it, which can fail.
-pub(super) fn without_template(fact: &str) -> String {
-    let Count { ready, wanted, .. } = Before::read(fact).count;
-    format!("{ready} {wanted}")
-}
-
-impl Workload {
-    fn new(kind: &str, Object { metadata, spec, status }: Object) -> Workload {
-        let is_daemon_set = kind == "DaemonSet";
-        let wanted = if is_daemon_set { status.desired_number_scheduled } else { spec.replicas.unwrap_or(1) };
-        let is_updated = status.observed_generation >= metadata.generation
-            && status.updated_replicas >= wanted.max(status.replicas);
-
-        let short_hash = |parts: Json| format!("{:.8}", hash::of(parts.to_string()));
-        let pod = &spec.template;
-        let pod_spec = pod.spec.as_deref().map(RawValue::get);
-        let failure =
-            status.conditions.iter().flatten().find(|condition| condition["type"] == "ReplicaFailure");
-        Workload {
-            count: Count { ready: status.ready_replicas, wanted, may_stop: false },
-            generation: short_hash(json!([metadata.uid, metadata.generation])),
-            template: short_hash(json!([
-                metadata.uid,
-                pod.metadata.labels,
-                pod.metadata.annotations,
-                pod_spec
-            ])),
-            is_complete: is_updated && status.ready_replicas >= wanted,
-            is_daemon_set,
-            is_on_delete: spec.update_strategy["type"] == "OnDelete",
-            is_ignored: annotations::ignores(api::annotation(&metadata, annotations::HEALTH)),
-            refusal: failure.and_then(|condition| condition["message"].as_str()).map(str::to_string),
-            selector: spec.selector,
-        }
-    }
-
-    fn fact(&self) -> String {
-        format!("{} {} {} {}", self.count.ready, self.count.wanted, self.generation, self.template)
-    }
-
-    /// Scaling changes only the generation, and the defaults of a new API server change only the template.
-    fn has_new_template(&self, before: &Before<'_>) -> bool {
-        !before.template.is_empty()
-            && self.generation != before.generation
-            && self.template != before.template
-    }
-}
-
-/// The workloads by `NAMESPACE/KIND/NAME`.
-type Workloads = BTreeMap<String, Workload>;
-
 /// Returns `None` without the permissions.
 pub(super) async fn list(kube: &kube::Client) -> Result<Option<Workloads>> {
+    let is_optional = true;
     let lists = futures::try_join!(
-        list_kind::<Deployment>(kube, "Deployment"),
-        list_kind::<StatefulSet>(kube, "StatefulSet"),
-        list_kind::<DaemonSet>(kube, "DaemonSet"),
+        list_kind::<Deployment>(kube, "Deployment", is_optional),
+        list_kind::<StatefulSet>(kube, "StatefulSet", is_optional),
+        list_kind::<DaemonSet>(kube, "DaemonSet", is_optional),
     )?;
     let (Some(deployments), Some(sets), Some(daemons)) = lists else { return Ok(None) };
     Ok(Some(deployments.into_iter().chain(sets).chain(daemons).collect()))
-}
-
-async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str) -> Result<Option<Workloads>> {
-    let mut all = Workloads::new();
-    let add = |object: Object| {
-        if object.metadata.deletion_timestamp.is_none() {
-            let name = format!("{}/{kind}/{}", api::namespace(&object.metadata), api::name(&object.metadata));
-            all.insert(name, Workload::new(kind, object));
-        }
-    };
-    let what = format!("list the {kind}s");
-    let objects = Api::<K>::all(kube.clone());
-    let is_allowed = api::pages_unless(&[403], &what, &objects, ListParams::default(), add).await?;
-    Ok(if is_allowed { Some(all) } else { None })
 }
 
 pub(super) fn facts_of(all: &Workloads) -> BTreeMap<String, String> {
@@ -191,8 +52,11 @@ pub(super) async fn compare(
     }
 
     let absent = AbsentNodes::read(cx).await?;
-    for Degraded { name, workload, ready, needed } in degraded {
-        if ready + absent.pods_of(cx, name, workload).await? >= needed {
+    for Degraded { name, workload, mut evidence } in degraded {
+        let ready = evidence.now.ready;
+        let needed = evidence.had();
+        evidence.on_absent_nodes = absent.pods_of(cx, name, workload).await?;
+        if !evidence.is_degraded() {
             excuse(round, name, ready);
             continue;
         }
@@ -249,9 +113,8 @@ fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads
 /// A workload with fewer Ready pods than it needs.
 struct Degraded<'w> {
     name: &'w str,
-    workload: &'w Workload,
-    ready: u32,
-    needed: u32,
+    workload: &'w Listed,
+    evidence: Evidence,
 }
 
 /// Compares the numbers, and notes the rollouts.
@@ -273,7 +136,9 @@ fn find_degraded<'w>(
             continue;
         };
 
-        if workload.has_new_template(&before) {
+        let mut evidence = workload.evidence(cx, name, before.count);
+        evidence.has_new_template = workload.has_new_template(&before);
+        if evidence.has_new_template {
             round.rolled_out.insert(name.clone());
             excuse(round, name, workload.count.ready);
             if workload.is_complete {
@@ -281,22 +146,23 @@ fn find_degraded<'w>(
             } else if workload.is_daemon_set {
                 round.rolling_daemon_sets.insert(name.clone(), !workload.is_on_delete);
             }
-            continue;
         }
 
-        let needed = before.count.kept(workload.count.wanted).min(workload.count.wanted);
-        let ready = workload.count.ready.saturating_sub(watch.map_or(0, |watch| watch.unsettled_pods(name)));
-        if ready >= needed {
-            continue;
+        // A workload that an earlier run broke was also crashing before this one.
+        if before.template.is_empty() {
+            evidence.unrelated = None;
+        }
+        if let Some(watch) = watch {
+            evidence.now.ready = evidence.now.ready.saturating_sub(watch.unsettled_pods(name));
+            if watch.is_awaited_elsewhere(name, own_node) {
+                evidence.awaited_elsewhere = evidence.had();
+            }
         }
 
-        let is_ignored = workload.is_ignored;
-        let reported =
-            Reported { name: name.clone(), now: workload.count, before: Some(before.count), is_ignored };
-        if is_ignored || watch.is_some_and(|watch| watch.excuses(&reported, needed, own_node)) {
-            excuse(round, name, ready);
-        } else {
-            degraded.push(Degraded { name, workload, ready, needed });
+        if evidence.is_degraded() {
+            degraded.push(Degraded { name, workload, evidence });
+        } else if evidence.now.ready < evidence.had() {
+            excuse(round, name, evidence.now.ready);
         }
     }
     degraded
@@ -340,7 +206,7 @@ impl AbsentNodes {
     }
 
     /// Returns how many pods of a workload are on these nodes or find no other.
-    async fn pods_of(&self, cx: &Context, name: &str, workload: &Workload) -> Result<u32> {
+    async fn pods_of(&self, cx: &Context, name: &str, workload: &Listed) -> Result<u32> {
         if workload.is_daemon_set || (self.down.is_empty() && !self.has_less_room) {
             return Ok(self.down.len() as u32);
         }
@@ -355,33 +221,5 @@ impl AbsentNodes {
             None => super::test_pod::is_unschedulable(pod),
         };
         Ok(pods.iter().filter(is_stranded).count() as u32)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn web(generation: u32, replicas: u32, pod: Json) -> Workload {
-        let object = json!({
-            "metadata": { "uid": "u", "generation": generation },
-            "spec": { "replicas": replicas, "template": { "spec": pod } },
-            "status": { "readyReplicas": 2 },
-        });
-        Workload::new("Deployment", serde_json::from_str(&object.to_string()).unwrap())
-    }
-
-    #[test]
-    fn only_an_edited_template_is_a_rollout() {
-        let fact = web(1, 3, json!({ "image": "web:1" })).fact();
-        let before = Before::read(&fact);
-        assert_eq!((before.count.ready, before.count.wanted), (2, 3));
-
-        assert!(web(2, 3, json!({ "image": "web:2" })).has_new_template(&before));
-        assert!(
-            !web(2, 3, json!({ "image": "web:2" })).has_new_template(&Before::read(&without_template(&fact)))
-        );
-        assert!(!web(2, 5, json!({ "image": "web:1" })).has_new_template(&before));
-        assert!(!web(1, 3, json!({ "image": "web:1", "newDefault": true })).has_new_template(&before));
     }
 }

@@ -1,0 +1,164 @@
+//! What has happened to each workload during a run, and what the run has changed. Together they show whose trouble it is. Both
+//! follow from the journal, so a resumed run does not take its own damage for an old problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::program::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::applications::returned_node;
+use crate::checkpoint::is_change;
+use crate::event::Event;
+use crate::plan::{Plan, StepId, service};
+
+/// The incidents of one workload.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct History {
+    /// The pods that were crashing repeatedly before the run's first change.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub flapping: BTreeSet<String>,
+    /// The revision that someone else is rolling out, until one of its pods has proven that it works.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<String>,
+    /// How many pods something else has evicted since the workload was last complete.
+    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    pub evicted: u32,
+    /// The other pods that have crashed after they were Ready.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub crashes: BTreeMap<String, Crashes>,
+    /// Its latest trouble that is no regression.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unrelated: Option<Cause>,
+}
+
+/// The crashes of one pod.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Crashes {
+    /// Its node.
+    pub node: String,
+    /// Whether kup had changed this node.
+    pub on_changed_node: bool,
+    /// How often it has crashed in a row.
+    pub count: u32,
+    /// When it last crashed, in seconds since the Unix epoch.
+    pub at: i64,
+    /// How many seconds it had run by then.
+    pub uptime: u64,
+    /// The container, its exit code and the reason.
+    pub exit: String,
+}
+
+/// Why a workload's trouble is no regression.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// It lacked these pods in the cluster baseline.
+    AlreadyDegraded,
+    /// It was crashing before the run.
+    Flapping,
+    /// Someone else has changed its pod template.
+    Rollout,
+    /// A kubelet, the scheduler or another client has evicted its pods.
+    Evicted,
+    /// A pod that kup has not moved lacks its image, a Secret or a ConfigMap.
+    CannotStart,
+    /// It restarted while the API was down.
+    ApiOutage,
+    /// A user has accepted its crash loop.
+    Accepted,
+}
+
+impl Cause {
+    /// Describes the workload in a few words.
+    pub fn text(self) -> &'static str {
+        match self {
+            Cause::AlreadyDegraded => "already degraded before the run",
+            Cause::Flapping => "already crashing before the run",
+            Cause::Rollout => "a rollout that kup did not start",
+            Cause::Evicted => "evicted by something other than kup",
+            Cause::CannotStart => "missing image or configuration on an unchanged node",
+            Cause::ApiOutage => "restarted while the API was down",
+            Cause::Accepted => "its crashes were accepted",
+        }
+    }
+}
+
+/// What a run has changed so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// Whether the first change has begun.
+    pub has_begun: bool,
+    /// The nodes in the middle of a change, where restarts are expected.
+    pub changing: BTreeSet<String>,
+    /// The nodes that have returned to service after a change.
+    pub changed: BTreeSet<String>,
+    /// Whether it has upgraded an API server, which can break a pod on any node.
+    pub has_new_server: bool,
+    /// Whether it replaces nodes with new ones.
+    pub replaces_nodes: bool,
+    /// Whether it has applied a manifest or a chart, or has edited an API object.
+    pub edits_objects: bool,
+    /// Where it has run the user's own steps. `None` is the local machine.
+    pub custom_hosts: BTreeSet<Option<String>>,
+    /// The workloads whose pods it has evicted.
+    pub drained: BTreeSet<String>,
+    /// The places at which a step has failed, including workloads.
+    pub failed: BTreeSet<String>,
+    /// Whether a rollback is under way.
+    pub is_undoing: bool,
+}
+
+impl Changes {
+    /// Adds an event of the run.
+    pub(crate) fn add(&mut self, plan: &Plan, event: &Event) {
+        match event {
+            Event::WorkFound { step, .. } => self.begin(plan, *step),
+            Event::StepDone { step, .. } if plan.lane_node(plan.step(*step).scope).is_none() => {
+                self.finish(plan.step(*step).changed_node());
+            }
+            Event::StepDone { step, .. } => self.finish(returned_node(plan, *step)),
+            Event::ScopeClosed { scope } => self.finish(plan.node_of(*scope)),
+            Event::ApplicationsNoted(noted) => {
+                self.drained.extend(noted.before.iter().flat_map(|note| note.takes.keys().cloned()));
+            }
+            Event::StepFailed { failure, .. } => {
+                self.failed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));
+            }
+            Event::NodeRollbackStarted { node, .. } => {
+                self.changed.remove(node);
+                self.changing.remove(node);
+                self.is_undoing = true;
+            }
+            Event::RollbackStarted { .. } | Event::StepRollbackStarted { .. } => self.is_undoing = true,
+            _ => {}
+        }
+    }
+
+    fn begin(&mut self, plan: &Plan, id: StepId) {
+        let step = plan.step(id);
+        self.is_undoing = false;
+        if step.is_custom() {
+            self.custom_hosts.insert(step.node.clone());
+        }
+        if matches!(step.kind, Kind::Recovery | Kind::Soak) {
+            self.finish(plan.subject(id));
+        }
+        if !is_change(step) {
+            return;
+        }
+
+        self.has_begun = true;
+        self.has_new_server |= service::upgraded_server(step).is_some();
+        self.replaces_nodes |= step.upgraded_group().or(service::deleted(step)).is_some();
+        self.edits_objects |= step.kind == Kind::Object;
+        if !step.prepares {
+            self.changing.extend(step.changed_node().map(str::to_string));
+        }
+    }
+
+    fn finish(&mut self, node: Option<&str>) {
+        self.changed.extend(node.and_then(|node| self.changing.take(node)));
+    }
+}
