@@ -50,7 +50,8 @@ pub struct Program {
 }
 
 /// The settings that no step reads, because they apply to the whole run of a playbook that drains.
-pub const RUN_SETTINGS: [&str; 6] = ["health", "recovery_timeout", "gates", "url", "harm", "api_harm"];
+pub const RUN_SETTINGS: [&str; 7] =
+    ["health", "recovery_timeout", "gates", "canary_pods", "url", "harm", "api_harm"];
 
 /// The setting that disables kup's own steps.
 pub const TURN_OFF: &str = "turn_off";

@@ -47,6 +47,12 @@ pub struct Settings {
     /// Whether the run compares the cluster with its baseline. The plan of an older version has not announced this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checkpoints: bool,
+    /// Whether the run tests its canaries during their soak. In the plan of an older version, a soak is only a timer.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watches_soak: bool,
+    /// Whether the run moves pods back to its canaries.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub canary_pods: bool,
     /// The values that attachments give to some nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub of_nodes: BTreeMap<String, NodeSettings>,
@@ -113,6 +119,8 @@ impl Settings {
             overlaps: true,
             uses_batch_setting: false,
             checkpoints: true,
+            watches_soak: true,
+            canary_pods: value("canary_pods") == Some(&Value::Bool(true)),
             of_nodes: BTreeMap::new(),
         }
     }

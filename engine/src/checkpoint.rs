@@ -80,6 +80,11 @@ impl Notes {
                     *is_over |= failure.pauses;
                 }
             }
+            Event::CanarySoak(report) => {
+                if let Some(failure) = report.failure.as_ref().filter(|failure| failure.is_regression) {
+                    self.regressed.extend(failure.findings.iter().cloned());
+                }
+            }
             Event::StepDone { step, .. } => {
                 self.soaks.remove(step);
             }

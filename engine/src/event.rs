@@ -372,6 +372,10 @@ pub enum Event {
     /// from an earlier run. `updated` lists the workloads that completed a rollout.
     /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
     ClusterChecked(Box<Checked>),
+    /// Progress after the canaries. `phase` is `moving` (kup will evict `pods`), `started`, `waiting`, `passed` or `failed`
+    /// (with a `failure`).
+    /// `{"type":"canary_soak","scope":"workers/each","phase":"started","message":"soaking for 30m"}`
+    CanarySoak(Box<crate::soak::Report>),
     /// kup sent a `command` that may change a host, or an API write. `RUN` is a placeholder for the run ID. `port` is
     /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` (no response), or
     /// `started` if the command continues in a systemd `unit`. `code` is the exit code or HTTP status.

@@ -25,6 +25,7 @@ pub mod retry;
 pub mod scheduler;
 pub mod sent;
 mod shell_template;
+pub mod soak;
 pub mod stop;
 pub mod text;
 pub mod upgrade_path;

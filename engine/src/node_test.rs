@@ -78,6 +78,8 @@ pub struct Notes {
     for_rollback: BTreeMap<String, Facts>,
     /// The nodes that have this baseline again, until they are uncordoned.
     restored: BTreeSet<String>,
+    /// The baselines for the test at the end of a canary soak.
+    pub for_soak: BTreeMap<String, Before>,
 }
 
 impl Notes {
@@ -219,6 +221,11 @@ impl Notes {
     fn step_done(&mut self, plan: &Plan, id: StepId) {
         let step = plan.step(id);
         if let Some(node) = step.tested_node() {
+            if let Some(before) = self.before.get(node).filter(|before| !before.facts.is_empty())
+                && plan.around(step.scope).filter_map(|scope| plan.lanes(scope)).any(|lanes| lanes.soak > 0)
+            {
+                self.for_soak.insert(node.to_string(), Before { has_failed: false, ..before.clone() });
+            }
             if let Some(before) = self.before.remove(node)
                 && plan.steps_beside(id).any(|other| plan.needs_replay(other))
             {

@@ -16,6 +16,7 @@ use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::preview::Preview;
 use crate::session::Session;
+use crate::soak::Soaker;
 pub use engine::check::Check;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
@@ -304,6 +305,7 @@ pub struct Actions {
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
     pub(crate) new_applications: Option<NewApplications>,
     pub(crate) new_node_tests: Option<NewNodeTests>,
+    pub(crate) soaker: Option<Arc<dyn Soaker>>,
     pub(crate) measures_harm: bool,
     pub(crate) records_commands: bool,
     pub(crate) command_log: Option<Arc<LogFile>>,
@@ -357,9 +359,9 @@ impl Actions {
         Actions { new_applications: Some(new), ..self }
     }
 
-    /// Lets each run have its [`NodeTests`].
-    pub fn with_node_tests(self, new: NewNodeTests) -> Actions {
-        Actions { new_node_tests: Some(new), ..self }
+    /// Lets each run have its [`NodeTests`], and repeat them in its canary soaks.
+    pub fn with_node_tests(self, new: NewNodeTests, soaker: Arc<dyn Soaker>) -> Actions {
+        Actions { new_node_tests: Some(new), soaker: Some(soaker), ..self }
     }
 
     /// Lets the watch also measure the harm of the run.

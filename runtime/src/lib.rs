@@ -29,6 +29,7 @@ pub mod script;
 pub mod secret;
 pub mod session;
 pub mod shell_script;
+pub mod soak;
 pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;

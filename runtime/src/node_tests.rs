@@ -26,6 +26,8 @@ pub enum Moment {
     End,
     /// After it was undone alone.
     Undone,
+    /// During the canary soak that follows it.
+    Soak,
 }
 
 /// Tests the nodes for one process of a run. All steps share it.

@@ -82,6 +82,9 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     console.say(&saved.cluster_line());
     console.say(&format!("run {name} was aborted and cannot be resumed"));
     print_released_pods(cli, &saved);
+    if saved.state().soaks.may_steer() {
+        console.say(runtime::soak::LEFT_TAINTS);
+    }
     print_with_nodes(cli, &saved);
     Ok(Exit::Done)
 }

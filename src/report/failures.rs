@@ -183,6 +183,7 @@ fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &Faile
         (_, StepState::UndoFailed) => "failed, not undone",
         (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
         (_, StepState::Skipped) => "failed, excluded",
+        (_, StepState::Done) if summary.failed_soak == Some(step) => "failed during the soak",
         _ if is_rolled_back => "failed, node rolled back",
         _ => "failed",
     }

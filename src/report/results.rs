@@ -11,6 +11,7 @@ use engine::harm::{Measured, Reading, WORKLOADS};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
 use engine::scheduler::{Scheduler, StepState};
+use engine::soak;
 use engine::stop::StopCause;
 use indexmap::IndexSet;
 use operations::one_line;
@@ -153,6 +154,12 @@ impl Results {
             }
             Event::Measured(measured) => self.outage(measured),
             Event::NodeTested(tested) if tested.differences.is_empty() => None,
+            Event::CanarySoak(report)
+                if report.message.is_empty()
+                    || matches!(report.phase, soak::Phase::Waiting | soak::Phase::Failed) =>
+            {
+                None
+            }
 
             Event::ApprovalGiven { gate, by, .. } => {
                 let text = one_line(&format!("approved by {by}"));
@@ -169,6 +176,7 @@ impl Results {
             Event::UnplannedWork { .. }
             | Event::WorkUndone { .. }
             | Event::NodeTested(_)
+            | Event::CanarySoak(_)
             | Event::DrainGaveWay { .. }
             | Event::StepWaived { .. }
             | Event::RetryAsked { .. }

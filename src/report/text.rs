@@ -8,6 +8,7 @@ use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Accepted, Failure, Reason};
 use engine::scheduler::{Mode, StepState};
+use engine::soak;
 use operations::plan::names::stage;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, change};
@@ -258,6 +259,14 @@ impl Text {
                     lines.push(out.line(&tested.node, "untested", &one_line(gap)));
                 }
                 lines.join("\n")
+            }
+            // The pause that follows a failure has its text.
+            Event::CanarySoak(report) if report.message.is_empty() || report.phase == soak::Phase::Failed => {
+                String::new()
+            }
+            Event::CanarySoak(report) => {
+                let text = one_line(&report.message);
+                out.entry(if self.is_log { "-" } else { "canary" }, (CYAN, "»"), &text, "soak", &text)
             }
             Event::Warned { node, text } => {
                 let text =

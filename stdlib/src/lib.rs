@@ -25,6 +25,7 @@ pub mod leftovers;
 pub mod node;
 mod os;
 pub mod preflight;
+mod soak;
 pub mod validate;
 
 // The state of a cluster.
@@ -86,7 +87,7 @@ pub fn actions() -> Actions {
         .with_background_work(Arc::new(host::background::Units))
         .with_pending_changes(Arc::new(leftovers::pending_changes::Records))
         .with_applications(applications::new)
-        .with_node_tests(node_test::new)
+        .with_node_tests(node_test::new, Arc::new(soak::CanarySoaker))
         .with_usual_logs(health::usual_logs::find)
 }
 

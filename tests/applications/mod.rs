@@ -27,6 +27,7 @@ mod random_shapes;
 mod recovery;
 mod rights;
 mod rounds;
+mod soak;
 mod status;
 mod surge;
 

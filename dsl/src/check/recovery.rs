@@ -2,7 +2,9 @@
 //! a node.
 
 use super::Checker;
-use crate::program::{Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, TURN_OFF, Task, TaskId};
+use crate::program::{
+    Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody, TaskId,
+};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks.
@@ -12,8 +14,13 @@ impl Checker<'_> {
         if (drains || waits_for_provider(program))
             && let Some(step) = self.shipped_step(program, Kind::Recovery)
         {
-            // Only kup's own drains ask the gates of operators.
-            let applies = |name: &str| RUN_SETTINGS.contains(&name) && (drains || name != "gates");
+            let drains_canaries = drains && has_canaries(program);
+            let applies = |name: &str| match name {
+                // Only kup's own drains ask the gates of operators.
+                "gates" => drains,
+                "canary_pods" => drains_canaries,
+                _ => RUN_SETTINGS.contains(&name),
+            };
             let of_module = self.params.iter().filter(|param| param.span.file == step.span.file);
             let settings = of_module.filter(|param| applies(&param.name));
             program.run_settings = settings.map(|param| param.id).collect();
@@ -54,6 +61,21 @@ impl Checker<'_> {
             span: task.span,
         })
     }
+}
+
+/// Returns whether a playbook has an `each` with `canary=`.
+fn has_canaries(program: &Program) -> bool {
+    let mut blocks = Vec::from_iter(program.stages.iter().map(|stage| &stage.body));
+    for attachment in &program.attachments {
+        blocks.extend([&attachment.before, &attachment.after]);
+    }
+    for task in program.called() {
+        if let TaskBody::Steps { body, .. } = &task.body {
+            blocks.push(body);
+        }
+    }
+    let mut statements = blocks.into_iter().flat_map(|block| block.all());
+    statements.any(|stmt| matches!(stmt, Stmt::Each(each) if each.canary.is_some()))
 }
 
 /// Returns whether a playbook upgrades kubelets without work on their nodes, and then waits for the workloads.

@@ -102,6 +102,7 @@ impl OutOfService {
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::ClusterChecked(_)
+            | Event::CanarySoak(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

@@ -79,6 +79,7 @@ use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::problem::{Failure, Reason};
 use crate::retry::Tries;
+use crate::soak;
 
 impl State {
     /// Applies one event. Returns the vertices that can start because of it.
@@ -91,6 +92,7 @@ impl State {
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
         self.node_tests.add(plan, event);
+        self.soaks.add(event);
         self.note_early_return(plan, event);
 
         match event {
@@ -226,6 +228,10 @@ impl State {
             Event::WorkUndone { step, .. } => self.note_lost_work(plan, *step),
             Event::NodePostponed { node } => drop(self.postponed.insert(node.clone())),
             Event::UndoRetried { step, .. } => self.step_mut(*step).again = false,
+            // The time in which pods were moved does not count.
+            Event::CanarySoak(report) if report.phase == soak::Phase::Started => {
+                self.scope_mut(report.scope).canaries_done = now
+            }
             Event::StepSlow { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
@@ -236,6 +242,7 @@ impl State {
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::ClusterChecked(_)
+            | Event::CanarySoak(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_) => {}
@@ -461,6 +468,7 @@ impl State {
         }
 
         for scope in plan.around(step.scope) {
+            self.soaks.lane_changed(plan, scope);
             let record = self.scope_mut(scope);
             // An attached change alone makes no canary.
             record.changed |= !plan.is_attached(id);
@@ -485,6 +493,9 @@ impl State {
 
         for lane in plan.scope_ids().filter(|lane| plan.node_of(*lane) == Some(node)) {
             self.scope_mut(lane).left_out = true;
+            if let Some(each) = self.soaks.lane_excluded(plan, lane) {
+                self.scope_mut(each).lanes_counted -= 1;
+            }
         }
 
         for id in plan.ids().filter(|id| plan.nodes_of(*id).any(|other| other == node)) {
@@ -536,6 +547,8 @@ impl State {
         let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
         // A node without a change says nothing about the change. If the lanes only read, each one counts.
         let counts = !left_out && (changed || !self.scope(each).can_change);
+        let is_canary = counts && self.scope(each).missing_canaries(lanes) > 0;
+        self.soaks.lane_closed(plan, each, lane, is_canary);
 
         for queue in self.queues.get_mut(&each).into_iter().flatten() {
             if queue.open.remove(&lane) && counts {

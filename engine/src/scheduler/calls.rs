@@ -52,8 +52,13 @@ impl Scheduler {
         operation: &Operation,
         is_line: &dyn Fn(&str, &str) -> bool,
     ) -> Result<Vec<Call>, Failure> {
-        if let Operation::CompareCluster(change) = operation {
-            let accepted = self.plan.accepted_for(self.plan.step(*change), &self.state.accepted);
+        let follows = match operation {
+            Operation::CompareCluster(change) => Some(*change),
+            Operation::Soak(task) => Some(task.step),
+            _ => None,
+        };
+        if let Some(step) = follows {
+            let accepted = self.plan.accepted_for(self.plan.step(step), &self.state.accepted);
             return Ok(vec![Call { accepted, ..Call::default() }]);
         }
         // For example, a hook receives the data of its event and no arguments of a step.

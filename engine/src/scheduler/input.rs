@@ -173,6 +173,8 @@ pub enum Input {
     LaneChosen(ScopeId),
     /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed or cannot be read.
     ClusterCompared(Option<String>),
+    /// An answer to `Soak`.
+    Soaked(Box<crate::soak::Report>),
     /// The driver has noted or measured something of the applications. The event goes into the journal.
     Observed(Box<Event>),
     /// An address has failed for longer than the user allows. The text is the reason for the pause.

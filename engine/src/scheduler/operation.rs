@@ -87,6 +87,8 @@ pub enum Operation {
     ChooseLane(Vec<ScopeId>),
     /// Compare the cluster with its baseline after the run's last change. Answer: `ClusterCompared`, always.
     CompareCluster(StepId),
+    /// Perform a part of a canary soak, until the run stops. Answers: `Soaked`, for each wait and for the result.
+    Soak(Box<crate::soak::Task>),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.
@@ -132,6 +134,7 @@ impl Operation {
             | Operation::AskAboutLane(_)
             | Operation::ChooseLane(_)
             | Operation::CompareCluster(_)
+            | Operation::Soak(_)
             | Operation::Hook { .. } => None,
         }
     }

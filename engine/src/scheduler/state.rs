@@ -59,6 +59,8 @@ pub struct State {
     pub applications: Notes,
     /// The facts of the nodes before their first change.
     pub node_tests: node_test::Notes,
+    /// The soaks after the canaries.
+    pub soaks: crate::soak::Notes,
     /// The gates whose approval was given.
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.
@@ -284,7 +286,7 @@ pub struct ScopeRecord {
     pub(super) begun: bool,
     /// For the lane of a node: whether a user has left the node out, or the node has left the cluster.
     pub(super) left_out: bool,
-    /// For an `each`: when its last canary succeeded.
+    /// For an `each`: when its soak time began.
     pub canaries_done: u64,
     /// For an `each`: the index of the current batch size in [`Lanes::batches`].
     pub(super) batch: usize,

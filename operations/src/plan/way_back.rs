@@ -41,7 +41,7 @@ const WORKERS_BACK: &str = "std/rollback-worker";
 const LATER: &str = "later, ";
 
 /// The settings that would delay a way back, or that belong to the upgrade.
-const NOT_PASSED_ON: [&str; 5] = ["window", "soak", "canary_question", "failures", "target"];
+const NOT_PASSED_ON: [&str; 6] = ["window", "soak", "canary_pods", "canary_question", "failures", "target"];
 
 /// A phase of a run with its own way back.
 pub struct Phase {

@@ -27,6 +27,8 @@ pub struct RunSummary {
     pub decisions: Vec<Decision>,
     /// The last add-on that a user has asked to roll back.
     step_rollback: Option<StepId>,
+    /// The finished step that shows the failure of a canary soak, until the run resumes.
+    pub failed_soak: Option<StepId>,
     /// Since when steps and scopes wait for an approval.
     pub approvals: HashMap<Gate, u64>,
     /// Since when steps and scopes wait for their maintenance window.
@@ -275,7 +277,18 @@ impl RunSummary {
                 self.warnings.entry(text.clone()).or_default().extend(node.clone())
             }
             Event::ServersLost { nodes } => self.lost_servers.clone_from(nodes),
-            Event::RunResumed { .. } => self.lost_servers.clear(),
+            Event::RunResumed { .. } => {
+                self.lost_servers.clear();
+                if let Some(step) = self.failed_soak.take().and_then(|id| self.steps.get_mut(&id)) {
+                    step.failures.iter_mut().for_each(|failed| failed.is_current = false);
+                }
+            }
+            Event::CanarySoak(report) => {
+                if let (Some(step), Some(failure)) = (report.step, &report.failure) {
+                    self.fail(step, at, Attempt::Last(1), failure);
+                    self.failed_soak = Some(step);
+                }
+            }
             Event::StepWaived { step, by, why, .. } => self.skip(plan, *step, by, why),
             Event::RetryAsked { step, .. } => {
                 self.to_skip.remove(step);

@@ -3,6 +3,7 @@
 mod health;
 mod job;
 mod repair;
+mod soak;
 mod undo;
 
 use std::any::Any;
@@ -125,6 +126,11 @@ impl Executor {
             }
             Input::LaneAnswered(lane, answer) => Input::LaneAnswered(lane, answer.map_err(mask_failure)),
             Input::ClusterCompared(why) => Input::ClusterCompared(why.map(|why| secrets.mask(why))),
+            Input::Soaked(mut report) => {
+                report.message = secrets.mask(std::mem::take(&mut report.message));
+                report.failure = report.failure.take().map(mask_failure);
+                Input::Soaked(report)
+            }
             Input::HookWaiting(fired, why) => Input::HookWaiting(fired, secrets.mask(why)),
             Input::HookEnded(fired, end) => {
                 let end = match end {
@@ -305,6 +311,7 @@ impl Executor {
                 let cx = self.context(call, 1, None, false);
                 self.send(Input::ClusterCompared(self.last_checkpoint(change, &cx).await));
             }),
+            Operation::Soak(task) => Box::pin(async move { self.soak(&task, calls).await }),
             Operation::ChooseLane(lanes) => {
                 Box::pin(async move { self.send(self.choose_lane(&lanes).await) })
             }

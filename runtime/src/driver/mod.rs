@@ -275,7 +275,11 @@ impl<'a> Driver<'a> {
 
             // After a resume, cordon the broken nodes that the run leaves out. Otherwise each drain would send them more pods.
             let is_resumed = matches!(event, Event::RunResumed { .. });
+            let is_stopping = matches!(event, Event::Stopping { .. });
             self.collect(event);
+            if is_stopping {
+                self.end_soaks().await?;
+            }
             if is_resumed && !self.executor.session.inventory.excluded.is_empty() {
                 self.record()?;
                 let cordoned = self.executor.cordon_broken_nodes(self.scheduler).await;
@@ -286,6 +290,20 @@ impl<'a> Driver<'a> {
 
             if self.events.len() >= MAX_EVENTS {
                 self.record()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the soaks of a run that stops, and removes their taints before a rollback can evict pods.
+    async fn end_soaks(&mut self) -> Result<(), JournalError> {
+        for soak in self.tasks.soaks.drain(..) {
+            soak.abort();
+        }
+        if self.scheduler.state().soaks.may_steer() {
+            self.record()?;
+            if let Some(warning) = self.executor.stop_steering().await {
+                self.collect(warning);
             }
         }
         Ok(())
@@ -342,9 +360,13 @@ impl<'a> Driver<'a> {
     /// Starts the collected operations. Their events must be on disk.
     fn start_operations(&mut self) {
         if let Some(applications) = &self.executor.applications {
-            applications.set_at_work(self.scheduler.is_at_work());
+            applications.set_at_work(self.scheduler.is_at_work() || self.scheduler.is_soaking());
         }
         for operation in self.operations.drain(..) {
+            // The run can have stopped in the same round.
+            if matches!(operation, Operation::Soak(_)) && !self.scheduler.is_soaking() {
+                continue;
+            }
             let calls = checked_calls(&self.executor, self.scheduler, &operation);
             self.tasks.start(operation, calls, &self.executor);
         }
@@ -474,6 +496,8 @@ struct Tasks {
     /// Clean-ups, and the logs of failed steps. Only the end of the run waits for them.
     cleaning: JoinSet<()>,
     of: HashMap<StepId, AbortHandle>,
+    /// The parts of canary soaks, which belong to no step.
+    soaks: Vec<AbortHandle>,
 }
 
 impl Tasks {
@@ -504,6 +528,9 @@ impl Tasks {
 
         match (&operation, step) {
             (Operation::Cancel(..), _) => {}
+            (Operation::Soak(_), _) => {
+                self.soaks.push(self.set.spawn(executor.clone().perform(operation, calls)));
+            }
             (Operation::Clean { .. }, Some(step)) => {
                 while self.cleaning.try_join_next().is_some() {}
                 let task = executor.clone().perform(operation, calls);

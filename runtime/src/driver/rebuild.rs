@@ -203,6 +203,7 @@ async fn end_work(
         | Event::Warned { .. }
         | Event::ApplicationsNoted(_)
         | Event::ClusterChecked(_)
+        | Event::CanarySoak(_)
         | Event::NodeTested(_)
         | Event::CommandSent(_)
         | Event::Measured(_)
@@ -482,6 +483,7 @@ async fn repeat(
         | Operation::AskAboutLane(_)
         | Operation::ChooseLane(_)
         | Operation::CompareCluster(_)
+        | Operation::Soak(_)
         | Operation::Hook { .. } => Ok(()),
     }
 }

@@ -19,6 +19,7 @@ pub(super) fn of(plan: &Plan, operation: &Operation) -> Span {
         Operation::ReadCluster | Operation::AskServers | Operation::CompareCluster(_) => {
             return info_span!("cluster");
         }
+        Operation::Soak(_) => return info_span!("soak"),
         Operation::AskAboutLane(_) | Operation::ChooseLane(_) => return info_span!("lane"),
     };
     info_span!("step", key = %plan.step(*step).key, %phase, attempt)

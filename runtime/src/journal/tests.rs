@@ -263,6 +263,14 @@ fn events() -> Vec<(u64, Event)> {
         Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::Warned { node: Some("w2".into()), text: "no answer".into() },
         Event::ClusterChecked(Box::default()),
+        Event::CanarySoak(Box::new(engine::soak::Report {
+            scope: ScopeId(0),
+            phase: engine::soak::Phase::Started,
+            message: "soaking for 30m".into(),
+            pods: Vec::new(),
+            step: Some(StepId(0)),
+            failure: None,
+        })),
         Event::RunPaused { reason: "look".into() },
         Event::RollbackStarted { by: "ann".into(), why: String::new() },
         Event::NodeRollbackStarted {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dsl::program::{Effect, Kind, OnFailure};
 use dsl::value::duration;
-use engine::plan::{Plan, Step, Work, names};
+use engine::plan::{Gate, Plan, ScopeId, Step, Work, names};
 use indexmap::IndexSet;
 use operations::wording::count;
 
@@ -90,6 +90,7 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
             let text = "After each node, kup waits until its workloads have as many ready pods as before.";
             all.push(text.to_string());
         }
+        all.extend(canary_load(plan).map(|text| format!("Before the other nodes start, {text}.")));
         if has_overlap {
             let text = "The next worker may start during this wait if only stateless Deployments are still recovering. `turn_off=overlap` disables this.";
             all.push(text.to_string());
@@ -115,6 +116,24 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
         all.push(format!("The run is done only if these final checks pass: {names}."));
     }
     all
+}
+
+/// Says what runs on a drained canary while the other nodes wait for it.
+pub(super) fn canary_load(plan: &Plan) -> Option<&'static str> {
+    let moves_pods = plan.moves_canary_pods();
+    let awaits_canary = |each: ScopeId| {
+        let Some(lanes) = plan.lanes(each) else { return false };
+        let waits = moves_pods || lanes.soak > 0 || plan.approvals.contains_key(&Gate::Scope(each));
+        waits && (1..lanes.lanes.len()).contains(&lanes.canary)
+    };
+    let mut drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
+    drains.find(|drain| plan.around(drain.scope).any(awaits_canary))?;
+
+    Some(if moves_pods {
+        "kup moves one pod of each replicated, stateless Deployment back to the canary"
+    } else {
+        "the canary will be nearly empty (move pods back: `--set canary_pods=true`)"
+    })
 }
 
 /// Returns whether a step only reads, and is a part of the run. A check that has passed in the plan runs again.

@@ -73,6 +73,9 @@ impl PlanView<'_> {
         if !others.is_empty() {
             table += &format!("\n  {}", with_names(self.layout, 2, "then ", others, 1));
         }
+        if let Some(text) = super::safeguards::canary_load(&self.planned.plan) {
+            table += &format!("\n{}", self.layout.wrap("  ", text));
+        }
         if self.has_overlap() {
             table += &format!("\n{}", self.layout.wrap("  ", OVERLAP));
         }

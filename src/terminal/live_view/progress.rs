@@ -192,6 +192,14 @@ impl Progress {
     fn soak(&self) -> Option<Row> {
         let plan = self.scheduler.plan();
         let state = self.scheduler.state();
+        if let Some(report) = &state.soaks.last
+            && state.mode == Mode::Going
+            && report.phase == engine::soak::Phase::Waiting
+            && !report.message.is_empty()
+        {
+            return Some(Row::new(None, "soak".to_string(), one_line(&report.message), None));
+        }
+
         for id in plan.scope_ids() {
             let each = state.scope(id);
             if let Some(lanes) = plan.lanes(id)

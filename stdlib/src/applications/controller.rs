@@ -6,7 +6,8 @@ use super::annotations::{self, HEALTH};
 use crate::verb::*;
 
 /// The volume types whose data does not outlive a pod.
-const STATELESS_VOLUMES: [&str; 6] = ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image"];
+pub(super) const STATELESS_VOLUMES: [&str; 6] =
+    ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image"];
 
 /// The controller of a workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

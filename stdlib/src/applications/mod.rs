@@ -21,6 +21,7 @@
 pub(crate) mod admission;
 pub(crate) mod annotations;
 pub(crate) mod baseline;
+mod canary;
 mod controller;
 mod exclusion;
 mod failed_create;

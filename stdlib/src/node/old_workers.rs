@@ -1,5 +1,6 @@
 //! `mark old workers` and `unmark workers`: a soft taint on the workers that are still to be upgraded. The scheduler then prefers
 //! the other nodes for evicted pods, so that most pods move only once. A cordon removes the taint from its node.
+//! The soak uses the same taint to steer pods to the canaries.
 
 use std::sync::Arc;
 
@@ -13,6 +14,9 @@ use crate::verb::*;
 /// How many nodes are patched at the same time.
 const AT_ONCE: usize = 8;
 
+/// The value of the taints of a soak, which must leave those of `mark old workers` in place.
+const FOR_CANARY: &str = "canary";
+
 /// Returns the patch that a node needs, if any.
 type PatchOf = fn(&LiveNode) -> Option<Json>;
 
@@ -20,18 +24,31 @@ pub(crate) struct MarkOldWorkers;
 
 pub(crate) struct UnmarkWorkers;
 
-/// Returns the patch that marks a node. A cordoned node takes no pods, so it needs no mark.
 fn mark(node: &LiveNode) -> Option<Json> {
+    with_taint(node, json!({ "key": OLD, "effect": "PreferNoSchedule" }))
+}
+
+fn mark_for_canary(node: &LiveNode) -> Option<Json> {
+    with_taint(node, json!({ "key": OLD, "value": FOR_CANARY, "effect": "PreferNoSchedule" }))
+}
+
+/// Returns the patch that marks a node. A cordoned node takes no pods, so it needs no mark.
+fn with_taint(node: &LiveNode, taint: Json) -> Option<Json> {
     if cordon_owner(node) != CordonOwner::None || other_taints(node).is_some() {
         return None;
     }
     let mut all = json!(node.taints);
-    all.as_array_mut()?.push(json!({ "key": OLD, "effect": "PreferNoSchedule" }));
+    all.as_array_mut()?.push(taint);
     Some(json!({ "spec": { "taints": all } }))
 }
 
 fn unmark(node: &LiveNode) -> Option<Json> {
     other_taints(node).map(|others| json!({ "spec": { "taints": others } }))
+}
+
+fn unmark_for_canary(node: &LiveNode) -> Option<Json> {
+    node.taints.iter().find(|taint| taint.key == OLD && taint.value.as_deref() == Some(FOR_CANARY))?;
+    unmark(node)
 }
 
 /// Returns the nodes for which a patch is needed.
@@ -55,11 +72,24 @@ pub(crate) async fn unmark_one(kube: &kube::Client, name: &str) -> Result<()> {
     change(kube, vec![name.to_string()], unmark).await
 }
 
-/// Removes all marks from the nodes of a cluster.
-async fn unmark_workers(ports: &Ports) -> Result<()> {
+/// Patches all nodes of a cluster that need it.
+async fn change_all(ports: &Ports, patch: PatchOf) -> Result<()> {
     let kube = api::client(ports)?;
-    let marked = wanting(&api::live_nodes(&kube).await?, unmark);
-    change(&kube, marked, unmark).await
+    let names = wanting(&api::live_nodes(&kube).await?, patch);
+    change(&kube, names, patch).await
+}
+
+/// Marks all nodes of the run except the canaries.
+pub(crate) async fn steer_to(cx: &Context, canaries: &[String]) -> Result<()> {
+    let kube = api::client(&cx.ports)?;
+    let mut others = wanting(&api::live_nodes(&kube).await?, mark_for_canary);
+    others.retain(|name| cx.inventory.nodes.contains_key(name) && !canaries.contains(name));
+    change(&kube, others, mark_for_canary).await
+}
+
+/// Removes the marks of [`steer_to`].
+pub(crate) async fn stop_steering(ports: &Ports) -> Result<()> {
+    change_all(ports, unmark_for_canary).await
 }
 
 /// Returns the workers of the run that are older than its target.
@@ -108,7 +138,7 @@ impl Action for MarkOldWorkers {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
-        unmark_workers(&cx.ports).await
+        change_all(&cx.ports, unmark).await
     }
 }
 
@@ -128,7 +158,7 @@ impl Action for UnmarkWorkers {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        unmark_workers(&cx.ports).await?;
+        change_all(&cx.ports, unmark).await?;
         Ok(Progress::Done(Value::None))
     }
 }

@@ -9,6 +9,7 @@
 //! survey     a look at all nodes, before one is blamed
 //! step       the verb `try node`, which is declared in `node.kup`
 //! outcome    how that verb ends
+//! repeat     the same test after a canary soak
 //! hints      where to look after each regression
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
@@ -41,6 +42,7 @@ mod ports;
 mod reach;
 mod recent;
 mod registries;
+pub(crate) mod repeat;
 mod settings;
 pub(crate) mod step;
 mod survey;

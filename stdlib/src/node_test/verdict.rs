@@ -34,6 +34,9 @@ pub(super) struct History {
     pub(super) reference: Option<String>,
     /// The tests that pass on that node.
     pub(super) passes_there: Vec<String>,
+    /// Whether the test is repeated after a canary soak.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) follows_soak: bool,
 }
 
 /// The result of one look at a node.
@@ -55,7 +58,7 @@ impl Verdict {
     pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
         let kube = api::client(&cx.ports)?;
         let object = in_api::node(&kube, &node.name).await?;
-        let (before, mut asked) = noted(cx, node);
+        let (before, mut asked) = noted(cx, node, history.follows_soak);
         let lost = baseline::lost_earlier(&object);
         if history.rounds_due == 0 && (before.has_failed || !lost.is_empty()) {
             history.rounds_due = CLEAN_ROUNDS;
@@ -194,7 +197,7 @@ impl Verdict {
 }
 
 /// Returns what the run knows of a node, and which changes it asks for.
-fn noted(cx: &Context, node: &Node) -> (Before, Asked) {
+fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (Before, Asked) {
     let Some(tester) = Tester::of(cx) else { return Default::default() };
     if let Some(group) = new_node::group_of(cx) {
         let mut before = tester.notes().before.get(group).cloned().unwrap_or_default();
@@ -202,7 +205,9 @@ fn noted(cx: &Context, node: &Node) -> (Before, Asked) {
         return (before, Asked::default());
     }
 
-    let before = tester.notes().before.get(&node.name).cloned().unwrap_or_default();
+    let notes = tester.notes();
+    let baselines = if follows_soak { &notes.for_soak } else { &notes.before };
+    let before = baselines.get(&node.name).cloned().unwrap_or_default();
     let mut asked = tester.turns.get(&node.name).map(|turn| turn.asked.clone()).unwrap_or_default();
 
     // The repair of a failed step often is a new setting.

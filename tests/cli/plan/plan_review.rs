@@ -22,6 +22,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 11m
           workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 43m
+          the canary will be nearly empty (move pods back: `--set canary_pods=true`)
           workers may overlap while stateless pods start (disable: `turn_off=overlap`)
 
         verdict: ready with warnings

@@ -44,7 +44,7 @@ impl Scheduler {
 
     /// Gives the culprit of a failure its name in the inventory. If it is down, also decides whether waiting for it can
     /// help.
-    fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
+    pub(super) fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
         let Some(culprit) = &mut failure.culprit else { return };
         let Some(node) = self.blamed_node(culprit) else {
             let is_left_out =

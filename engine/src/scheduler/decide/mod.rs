@@ -28,6 +28,7 @@ mod redo;
 mod restore;
 mod rollback_restarts;
 mod rollback_waits;
+mod soak;
 mod step_rollback;
 mod stopping;
 mod turns;
@@ -76,6 +77,8 @@ pub(super) struct ActiveRun {
     turns: BTreeMap<ScopeId, Turn>,
     choices: Choices,
     last_checkpoint: LastCheckpoint,
+    /// The `each` blocks for which the driver performs a part of the soak.
+    soaking: HashSet<ScopeId>,
     /// Steps that are probably still running, but whose results the scheduler no longer waits for.
     abandoned: HashSet<StepId>,
     /// The undos in progress: of failed steps, or the next one of the rollback.
@@ -150,6 +153,7 @@ impl Scheduler {
             Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
             Input::LaneChosen(lane) => self.lane_chosen(lane),
             Input::ClusterCompared(regression) => self.cluster_compared(regression),
+            Input::Soaked(report) => self.soaked(*report),
             Input::Observed(event) => self.observed(*event),
             Input::HarmSpent(reason) => self.harm_spent(reason),
             Input::Window { window, open, until } => self.window_changed(window, open, until),
@@ -229,6 +233,7 @@ impl Scheduler {
             || self.state.backing_off > 0
             || !self.run.undos.is_empty()
             || self.run.timers.next().is_some()
+            || self.is_soaking()
             || self.awaits_approval()
             || self.awaits_a_window()
             || self.awaits_an_answer()

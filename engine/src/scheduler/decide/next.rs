@@ -180,7 +180,7 @@ impl Scheduler {
             }
 
             // The other lanes wait for the canaries, and for the soak after them.
-            if record.awaits_canaries(lanes) {
+            if record.awaits_canaries(lanes) || self.continue_soak(id, lanes) {
                 return;
             }
             let are_canaries_done = record.missing_canaries(lanes) == 0;

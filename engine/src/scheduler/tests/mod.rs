@@ -348,6 +348,7 @@ impl TestDriver {
             | Operation::AskServers
             | Operation::ChooseLane(_)
             | Operation::CompareCluster(_)
+            | Operation::Soak(_)
             | Operation::AskAboutLane(_) => (StepId(u32::MAX), 0),
         };
         let at = self.operations.iter().position(|e| about(e).0 == id);
@@ -404,7 +405,9 @@ impl TestDriver {
             Operation::Clean { step, attempt, undo } => format!("clean {} {attempt} {undo}", key(step)),
             Operation::ReadCluster => "read cluster".to_string(),
             Operation::AskServers => "ask servers".to_string(),
-            Operation::CompareCluster(_) => unreachable!("these runs have no checkpoints"),
+            Operation::CompareCluster(_) | Operation::Soak(_) => {
+                unreachable!("these runs have no checkpoints")
+            }
             Operation::ChooseLane(lanes) => {
                 let keys: Vec<&str> =
                     lanes.iter().map(|lane| self.scheduler.plan().scope(*lane).key.as_str()).collect();

@@ -109,6 +109,7 @@ impl World {
             Operation::Clean { step, attempt, undo } => return self.check_clean(step, attempt, undo),
             Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(self.cluster()),
             Operation::CompareCluster(_) => Input::ClusterCompared(None),
+            Operation::Soak(_) => unreachable!("these runs have no checkpoints"),
             Operation::ChooseLane(lanes) => {
                 Input::LaneChosen(lanes[self.dice.roll(lanes.len() as _) as usize])
             }

@@ -343,6 +343,8 @@ fn answer(plan: &Plan, timeline: Option<&Timeline>, operation: Operation) -> Opt
         Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(None),
         Operation::AskAboutLane(lane) => Input::LaneAnswered(lane, Ok(false)),
         Operation::CompareCluster(_) => Input::ClusterCompared(None),
+        // Without a cluster, a soak is only a timer.
+        Operation::Soak(_) => return None,
         Operation::ChooseLane(lanes) => {
             let nodes: Vec<&str> = lanes.iter().map(|lane| plan.node_of(*lane).unwrap_or_default()).collect();
             Input::LaneChosen(*lanes.get(timeline.map_or(0, |timeline| timeline.choose(&nodes)))?)

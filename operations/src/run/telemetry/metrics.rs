@@ -154,6 +154,7 @@ impl Metrics {
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::ClusterChecked(_)
+            | Event::CanarySoak(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

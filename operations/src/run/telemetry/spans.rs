@@ -200,6 +200,7 @@ impl Spans {
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::ClusterChecked(_)
+            | Event::CanarySoak(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

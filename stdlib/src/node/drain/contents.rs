@@ -16,7 +16,7 @@ const TEMPORARY: &str = "bin cache caches cert certs conf config credentials etc
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Contents {
     /// The name of its application in a plan.
-    pub(super) application: String,
+    pub(crate) application: String,
     /// The name that kup 0.4.0 had for this application.
     pub(super) former_name: String,
     /// When it was created, since the Unix epoch.

@@ -108,7 +108,7 @@ impl Tester {
         let notes = self.notes();
         match moment {
             Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
-            Moment::Undone => can_compare(&notes.cluster),
+            Moment::Undone | Moment::Soak => can_compare(&notes.cluster),
             Moment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
             Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
         }
@@ -145,7 +145,8 @@ impl Tester {
         let notes = self.notes().cluster.clone();
         let mut expected = notes.baseline.clone().unwrap_or_default();
         // Admission costs requests for each workload, and each drain tests it for its own pods.
-        if !notes.unchecked.is_empty() && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
+        let follows_nodes = moment == Moment::Soak || !notes.unchecked.is_empty();
+        if follows_nodes && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
             expected.remove(ADMISSION);
         }
         for name in notes.regressed.iter().flat_map(|finding| &finding.places) {

@@ -1,0 +1,44 @@
+//! Repeats the node test of a canary after its soak, because an agent can fail minutes after a boot.
+
+use std::sync::Arc;
+
+use engine::plan::Step;
+use runtime::applications::OnWait;
+
+use super::Tester;
+use super::step::poll_node;
+use super::verdict::History;
+use crate::verb::*;
+
+/// Compares a node once more with the baseline of a test that it has passed. Returns false if there is nothing to compare.
+pub(crate) async fn test_again(cx: &Context, test: &Step, waiting: OnWait<'_>) -> Result<bool> {
+    let Some(node) = test.tested_node().and_then(|name| cx.inventory.nodes.get(name)) else {
+        return Ok(false);
+    };
+    let has_baseline = Tester::of(cx).is_some_and(|tester| tester.notes().for_soak.contains_key(&node.name));
+    if !has_baseline || test.is_turned_off() || node.outside_cluster {
+        return Ok(false);
+    }
+
+    // Autoscalers remove empty nodes.
+    let kube = api::client(&cx.ports)?;
+    if retried(&cx.ports, || api::find_live_node(&kube, &node.name)).await?.is_none() {
+        warn_in_step(format!("the canary {} left the cluster during the soak", node.name));
+        return Ok(false);
+    }
+
+    let cx = Context {
+        key: test.key.clone(),
+        node: Some(Arc::new(node.clone())),
+        args: test.args.clone(),
+        ..cx.clone()
+    };
+    let mut history = handle::write(&History { follows_soak: true, ..History::default() });
+    loop {
+        let progress = retried(&cx.ports, || Box::pin(poll_node(&cx, node, &history))).await?;
+        let Progress::Pending { handle, reason, again } = progress else { return Ok(true) };
+        history = handle;
+        waiting(reason);
+        cx.ports.clock.sleep(again).await;
+    }
+}
