@@ -270,6 +270,16 @@ fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default(
 }
 
 #[test]
+fn the_plan_of_a_patch_release_announces_no_drop_in() {
+    let kup = Kup::new().with("shape.toml", APT);
+    let plan = kup
+        .run("plan std/containerd --set release=1.7.28 --sim shape.toml --verbose")
+        .exits(0)
+        .prints("1.7.27 to 1.7.28");
+    assert!(!plan.stdout.contains("in a drop-in"), "{}", plan.stdout);
+}
+
+#[test]
 fn one_decision_takes_an_unsupported_step_and_nothing_else() {
     const PLAN: &str =
         "plan std/kubeadm-minor --set target=v1.36.8 --set container_runtime=2.2 --sim shape.toml";

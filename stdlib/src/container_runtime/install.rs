@@ -151,7 +151,10 @@ impl InstallProgram {
 
         let available = self.0.packages(host).await?.available(std::slice::from_ref(name)).await?;
         let mut text = installed.choose(&available).map_or(goal, |package| package.release().to_string());
-        if InstallRuntimeArgs::of(cx)?.keeps_limits
+        // The unit of containerd 2 no longer sets the limit.
+        let drops_limit = installed.release.starts_with("1.") && !text.starts_with("1.");
+        if drops_limit
+            && InstallRuntimeArgs::of(cx)?.keeps_limits
             && limits::of_open_files(cx, host, installed.program).await?.is_some()
         {
             text += ", keeping the old open-file limit in a drop-in";
