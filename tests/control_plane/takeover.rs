@@ -54,11 +54,11 @@ impl Work {
         Work { run, store: Store::new(kup.state()), _kup: kup }
     }
 
-    /// Lets cp1 show one more address while a condition holds.
-    fn show_address(&mut self, address: &'static str, holds: fn(&World) -> bool) {
+    /// Lets a node show one more address while a condition holds.
+    fn show_address(&mut self, node: &'static str, address: &'static str, holds: fn(&World) -> bool) {
         let shells = self.run.ports.shells.clone();
         let world = self.run.cluster.world.clone();
-        self.run.ports.shells = Arc::new(OneMoreAddress { shells, world, address, holds });
+        self.run.ports.shells = Arc::new(OneMoreAddress { shells, world, node, address, holds });
     }
 
     /// Returns how the run has ended, and all its events.
@@ -72,13 +72,14 @@ impl Work {
 struct OneMoreAddress {
     shells: Arc<dyn Shells>,
     world: Shared,
+    node: &'static str,
     address: &'static str,
     holds: fn(&World) -> bool,
 }
 
 impl Shells for OneMoreAddress {
     fn on(&self, ssh: &str) -> Arc<dyn Shell> {
-        if ssh == "cp1" { Arc::new(self.clone()) } else { self.shells.on(ssh) }
+        if ssh == self.node { Arc::new(self.clone()) } else { self.shells.on(ssh) }
     }
 
     fn here(&self) -> Arc<dyn Shell> {
@@ -89,7 +90,7 @@ impl Shells for OneMoreAddress {
 #[async_trait]
 impl Shell for OneMoreAddress {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        let mut output = self.shells.on("cp1").run(command).await?;
+        let mut output = self.shells.on(self.node).run(command).await?;
         if command.argv[0] == "ip" && (self.holds)(&lock(&self.world)) {
             output.stdout.push_str(&format!("2: eth0    inet {}/32 scope global eth0\n", self.address));
         }
@@ -97,11 +98,11 @@ impl Shell for OneMoreAddress {
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        self.shells.on("cp1").read(path).await
+        self.shells.on(self.node).read(path).await
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        self.shells.on("cp1").write(path, content, mode).await
+        self.shells.on(self.node).write(path, content, mode).await
     }
 
     async fn fetch(
@@ -110,7 +111,7 @@ impl Shell for OneMoreAddress {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        self.shells.on("cp1").fetch(path, into, encryption).await
+        self.shells.on(self.node).fetch(path, into, encryption).await
     }
 }
 
@@ -251,7 +252,7 @@ fn an_address_that_stays_on_its_node_is_not_handed_over() {
     sim::runtime().block_on(async {
         let cluster = cluster(KUBE_VIP);
         let mut work = Work::on(&cluster, &[]).await;
-        work.show_address(ADDRESS, |_| true);
+        work.show_address("cp1", ADDRESS, |_| true);
 
         let (outcome, events) = work.result().await;
         assert_eq!(outcome, Outcome::Paused);
@@ -265,12 +266,26 @@ fn another_address_that_no_node_takes_comes_back_and_the_run_continues() {
     sim::runtime().block_on(async {
         let cluster = cluster(KUBE_VIP);
         let mut work = Work::on(&cluster, &[]).await;
-        work.show_address("10.77.255.20", runs_kube_vip);
+        work.show_address("cp1", "10.77.255.20", runs_kube_vip);
 
         let (outcome, events) = work.result().await;
         assert_eq!(outcome, Outcome::Done, "{events}");
         assert!(events.contains("no other node took over the VIP 10.77.255.20"), "{events}");
         assert!(!events.contains("kube-vip is stopped"), "{events}");
+    });
+}
+
+#[test]
+fn an_address_that_moves_to_a_worker_is_not_lost() {
+    sim::runtime().block_on(async {
+        let cluster = cluster(KUBE_VIP);
+        let mut work = Work::on(&cluster, &[]).await;
+        work.show_address("cp1", "10.77.255.20", runs_kube_vip);
+        work.show_address("w1", "10.77.255.20", |world| !runs_kube_vip(world));
+
+        let (outcome, events) = work.result().await;
+        assert_eq!(outcome, Outcome::Done, "{events}");
+        assert!(!events.contains("did not fail over"), "{events}");
     });
 }
 

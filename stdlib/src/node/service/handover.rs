@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+use futures::StreamExt;
+
 use super::POLL_INTERVAL;
 use super::address::{self, Endpoint, Holder};
 use super::mark::Mark;
@@ -21,6 +23,9 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// How long kup waits for one answer during a handover.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How many workers are asked for their addresses at the same time.
+const WORKERS_AT_ONCE: usize = 64;
 
 /// The transient unit that starts the holders again after some seconds, if kup is killed before it knows the result.
 const GUARD: &str = "kup-return-address.service";
@@ -96,7 +101,7 @@ async fn stranded_service(cx: &Context, addresses: &[String], takers: &[String])
 
 /// Why a handover is not complete.
 enum Shortfall {
-    /// No control plane node has this address.
+    /// No node has this address.
     Lost(String),
     /// The holder has ended, and has left this address on its node.
     Kept(String),
@@ -217,28 +222,33 @@ impl<'h> Handover<'h> {
 
         let clock = &self.cx.ports.clock;
         let holder_limit = clock.now() + HOLDER_TIMEOUT;
-        let mut takeover_limit = None;
+        let mut takeover_limit: Option<Duration> = None;
         loop {
             let asked_at = clock.now();
-            let Some(shortfall) = self.shortfall().await? else { return Ok(None) };
+            // Most failovers end sooner, and need no command on every worker.
+            let asks_workers = takeover_limit.is_some_and(|limit| asked_at + ANSWER_TIMEOUT >= limit);
+            let Some(shortfall) = self.shortfall(asks_workers).await? else { return Ok(None) };
             // Nothing is lost while a holder still runs and has its addresses.
             let limit = if matches!(shortfall, Shortfall::Running(_)) {
                 holder_limit
             } else {
                 *takeover_limit.get_or_insert(asked_at + TAKEOVER)
             };
-            if clock.now() >= limit {
+            if clock.now() >= limit && (asks_workers || !matches!(shortfall, Shortfall::Lost(_))) {
                 return Ok(Some(shortfall));
             }
             clock.sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn shortfall(&self) -> Result<Option<Shortfall>> {
+    async fn shortfall(&self, asks_workers: bool) -> Result<Option<Shortfall>> {
         let here = address::of(self.host).await?;
         let elsewhere = addresses_of(self.cx, self.others).await;
         let mut lost = self.mark.addresses.clone();
         lost.retain(|address| !here.contains(address) && !elsewhere.contains(address));
+        if asks_workers {
+            lost = self.not_on_workers(lost).await;
+        }
         if let Some(address) = lost.iter().find(|address| self.api.contains(address)).or(lost.first()) {
             return Ok(Some(Shortfall::Lost(address.clone())));
         }
@@ -262,6 +272,29 @@ impl<'h> Handover<'h> {
         Ok(None)
     }
 
+    /// Returns the addresses that no worker shows in time. keepalived and kube-vip can run on workers too.
+    async fn not_on_workers(&self, mut addresses: Vec<String>) -> Vec<String> {
+        let mut asks = Vec::new();
+        for node in self.cx.inventory.nodes.values() {
+            let host = Host::named(self.cx, node);
+            if !node.control_plane && node.ready && host.has_systemd() {
+                asks.push(async move { address::of(&host).await });
+            }
+        }
+
+        let mut answers = futures::stream::iter(asks).buffer_unordered(WORKERS_AT_ONCE);
+        let search = async {
+            while !addresses.is_empty()
+                && let Some(answer) = answers.next().await
+            {
+                let found = answer.or_log().unwrap_or_default();
+                addresses.retain(|address| !found.contains(address));
+            }
+        };
+        tokio::time::timeout(ANSWER_TIMEOUT, search).await.or_log();
+        addresses
+    }
+
     /// Starts the holders again, and waits some time until each address has a node.
     async fn give_back(&self) -> Result<()> {
         for holder in &self.mark.holders {
@@ -274,7 +307,9 @@ impl<'h> Handover<'h> {
         while clock.now() < limit {
             let mut found = address::of(self.host).await?;
             found.extend(addresses_of(self.cx, self.others).await);
-            if self.mark.addresses.iter().all(|address| found.contains(address)) {
+            let mut lost = self.mark.addresses.clone();
+            lost.retain(|address| !found.contains(address));
+            if self.not_on_workers(lost).await.is_empty() {
                 return Ok(());
             }
             clock.sleep(POLL_INTERVAL).await;
