@@ -30,7 +30,7 @@ fn test_pods(world: &World) -> usize {
 async fn a_node_that_has_lost_something_stays_cordoned() {
     let losses = [
         (FaultKind::Firewall, "DNS lookups from pods fail", "node-test@w1:api,w1:dns,w1:from-other-node"),
-        (FaultKind::BrokenRuntime, "pods fail to start", "node-test@w1:pod"),
+        (FaultKind::BrokenRuntime, "pods fail to start", "--without w1"),
         (
             FaultKind::OpenFiles,
             "the open-files limit in pods changed from 1048576 to 1024",
@@ -47,6 +47,18 @@ async fn a_node_that_has_lost_something_stays_cordoned() {
         trial.world(|world| assert!(is_cordoned(world, "w1") && test_pods(world) == 0));
         trial.status_has(&["w1 failed its node test", text, finding]);
     }
+}
+
+#[test]
+fn a_node_that_starts_no_pod_gets_no_proposal_to_accept_and_is_blamed_after_one() {
+    let kup = Kup::new();
+    let paused = kup.run(&format!("{UPGRADE} --fault F70@w1 --yes")).exits(3);
+    let shown = paused.stdout + &paused.stderr + &kup.run("status").stdout + &kup.run("why w1").stdout;
+    assert!(shown.contains("--without w1") && !shown.contains("--accept"), "{shown}");
+
+    kup.run("resume --accept node-test@w1:pod --why unsure --yes").exits(3);
+    kup.run("status").prints("needs repair: node w1").prints("--without w1");
+    kup.run("resume --without w1 --why broken --yes").exits(0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ use runtime::session::Session;
 use super::pod::{self, Explain, NO_IMAGE, STARTING, not_ready, not_ready_anywhere, waiting};
 use super::{cluster, node};
 use crate::api::Source;
+use crate::finding::{NODE_TEST, on_one_node};
 use crate::host::{cause, pod_log};
 use crate::verb::*;
 use crate::workload::Workload;
@@ -145,6 +146,18 @@ pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
     if verdict.is_empty() { verdict.because(failed) } else { verdict }
 }
 
+/// Blames the node of a stuck pod if the user has accepted a regression of that node.
+pub(crate) async fn accepted_regression(cx: &Context, pod: &Pod) -> Option<Culprit> {
+    let node = api::node_name(pod).filter(|_| is_stuck(cx, pod))?;
+    let name = |regression: &str| NODE_TEST.at(&on_one_node(node, regression), "").name();
+    if cx.accepted.contains(&name("pod"))
+        && pod::lacks_sandbox(&pod::events(cx.ports.kube.as_ref()?, pod).await)
+    {
+        return Some(Culprit::node(node).lasting());
+    }
+    cx.accepted.iter().any(|accepted| accepted.starts_with(&name(""))).then(|| Culprit::node(node))
+}
+
 /// Returns the workload of a pod. A static pod is a part of its node.
 pub(crate) fn owner(pod: &Pod) -> Culprit {
     if let Some(node) = api::node_name(pod).filter(|_| api::is_static(pod)) {
@@ -161,7 +174,8 @@ async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> Reaso
     let causes = pod::last_warning(&events);
     if !pod::lacks_network(&events) {
         // A DaemonSet ran on this node before, and its sandbox does not depend on its image.
-        let is_of_node = api::is_owned_by(pod, "DaemonSet") && pod::lacks_sandbox(&events);
+        let is_of_node = pod::lacks_sandbox(&events)
+            && (api::is_owned_by(pod, "DaemonSet") || other_workload_lacks_sandbox(kube, pod, node).await);
         return causes.blaming(if is_of_node { Culprit::node(node) } else { owner(pod) });
     }
 
@@ -174,6 +188,16 @@ async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> Reaso
         Ok(others) if !others.iter().any(is_starting_agent) => causes.blaming(Culprit::node(node).lasting()),
         Ok(_) | Err(_) => causes.blaming(Culprit::node(node)),
     }
+}
+
+/// Returns whether the runtime of a node fails in the same way for the pod of another workload.
+async fn other_workload_lacks_sandbox(kube: &kube::Client, pod: &Pod, node: &str) -> bool {
+    let pods = api::pods_of(kube, node, Source::Cache).await.or_log().unwrap_or_default();
+    let is_starting = |other: &Pod| waiting(other).is_some_and(|reason| STARTING.contains(&reason));
+    let Some(other) = pods.iter().find(|other| is_starting(other) && owner(other) != owner(pod)) else {
+        return false;
+    };
+    pod::lacks_sandbox(&pod::events(kube, other).await)
 }
 
 /// Judges a pod whose image cannot be pulled. Its node is at fault if the image exists, and no other node has this trouble with the

@@ -35,6 +35,11 @@ pub(super) fn is_accepted(cx: &Context, node: &Node, loss: &Loss) -> bool {
 
 /// Returns the name that kup proposes for `--accept`, if there is a safe one. `node` is the node that has failed.
 pub fn name_to_accept(finding: &Finding, node: Option<&str>) -> Option<String> {
+    // The uncordoned node would attract the pods of the next drain, and start none of them.
+    if NODE_TEST.is(finding) && finding.places.iter().any(|place| place == POD) {
+        return None;
+    }
+
     let mut proposed = finding.clone();
     for place in &mut proposed.places {
         if NODE_TEST.is(finding) && cuts_pods_off(place) {

@@ -118,6 +118,10 @@ async fn on_sick_pod(
     let more = and_more(sick.len());
     let first = first.map(|index, part| if index == 0 { format!("{part}{more}") } else { part.to_string() });
     let mut reason = first.because(health::blame::judge(cx, pod).await);
+    if let Some(mut node) = health::blame::accepted_regression(cx, pod).await {
+        node.waiting_helps &= !reason.is_lasting();
+        reason.culprit = Some(Box::new(node));
+    }
 
     // The other pods can be enough for the budget.
     let spare =
