@@ -127,7 +127,7 @@ async fn without_impersonation_a_policy_about_the_creator_is_a_gap() {
     trial.world(|world| set_webhook(world, Backend::OnlyControllers));
     rights::refuse(&mut trial, &["/selfsubjectreviews"]);
     trial.expect(trial.begin().await, Outcome::Done);
-    trial.status_has(&["a policy depends on who creates the pod"]);
+    trial.status_has(&["rejects pods from kup's user", "`impersonate`"]);
 }
 
 #[tokio::test(start_paused = true)]

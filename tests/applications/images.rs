@@ -95,7 +95,7 @@ async fn a_private_registry_is_only_a_warning() {
             })
             .await;
         trial.expect(trial.begin().await, Outcome::Done);
-        trial.status_has(&[&format!("image {IMAGE} was not tested")]);
+        trial.status_has(&["private images from registry.shop.io were not tested"]);
         assert_eq!(pulls(&trial, IMAGE), 1, "{answer:?}");
     }
 }
@@ -107,4 +107,47 @@ async fn each_image_is_pulled_once_and_only_for_an_only_pod() {
     let trial = Trial::new(&shape(3, &workloads)).await;
     trial.expect(trial.begin().await, Outcome::Done);
     assert_eq!((pulls(&trial, "db:1"), pulls(&trial, "web:1")), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_registry_gets_few_pulls_and_one_warning() {
+    for answer in [Withheld::Private, Withheld::Hidden] {
+        let workloads =
+            Vec::from_iter((0..8).map(|n| format!("name = \"a{n}\", image = \"shop/a{n}:secret\"")));
+        let shape = shape(2, &Vec::from_iter(workloads.iter().map(String::as_str)));
+        let trial = Trial::prepared(&shape, &[], |world| {
+            for n in 0..8 {
+                let spec = json!({ "imagePullSecrets": [{ "name": "registry" }] });
+                patch(
+                    world,
+                    "deployments",
+                    &format!("shop/a{n}"),
+                    json!({ "spec": { "template": { "spec": spec } } }),
+                );
+                world.withheld_images.insert(format!("shop/a{n}:secret"), answer);
+            }
+        })
+        .await;
+        trial.expect(trial.begin().await, Outcome::Done);
+        assert!(pulls(&trial, ":secret") <= 3);
+        assert_eq!(trial.journal().lines().filter(|line| line.contains("images from docker.io")).count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn not_found_proves_nothing_if_the_kubelet_has_credentials_for_that_registry() {
+    for (registry, outcome) in [("registry.shop.io", Outcome::Done), ("quay.io", Outcome::Paused)] {
+        let trial = deleted(&[]).await;
+        trial.world(|world| {
+            world.withheld_images.insert(IMAGE.to_string(), Withheld::Hidden);
+            for node in world.nodes.values_mut() {
+                node.files.write(
+                    "/var/lib/kubelet/config.json",
+                    json!({ "auths": { registry: {} } }).to_string(),
+                    0o600,
+                );
+            }
+        });
+        trial.expect(trial.begin().await, outcome);
+    }
 }

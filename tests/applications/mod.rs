@@ -23,6 +23,7 @@ mod network_causes;
 mod node_evidence;
 mod node_test;
 mod overlap;
+mod probes;
 mod random_shapes;
 mod recovery;
 mod rights;

@@ -341,3 +341,82 @@ async fn an_unchanged_node_must_serve_the_node_ports_that_its_peers_serve() {
         trial.status_has(&["NodePort 30080"]);
     }
 }
+
+/// Plans a reboot with an ingress DaemonSet. `answer` gets the seconds since the first connection after the reboot of w1.
+async fn with_ingress(startup: &str, answer: fn(Option<u64>) -> &'static str) -> Trial {
+    let ingress = format!(r#"name = "ingress", kind = "DaemonSet", startup = "{startup}""#);
+    let mut trial = Trial::prepared(&shape(2, &[WEB, &ingress]), &[], |world| {
+        world.store.update("daemonsets", "shop", "ingress", |set| {
+            set["spec"]["template"]["spec"]["containers"][0]["ports"] =
+                json!([{ "containerPort": 8000, "hostPort": 80 }]);
+        });
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(1800)).await;
+
+    // The pod is replaced during the node test, because `wait healthy` would wait for an earlier start.
+    trial.when(
+        |world| world.nodes["w1"].boots > 1 && !pods(world, "kup-node-test").is_empty(),
+        |world| {
+            for pod in pods(world, "ingress").iter().filter(|pod| pod["spec"]["nodeName"] == "w1") {
+                world.store.remove("pods", "shop", pod["metadata"]["name"].as_str().unwrap());
+            }
+        },
+    );
+
+    let mut rebooted = None;
+    edit(&mut trial, "kup-test-reach", move |call, output| {
+        let target = format!("tcp,{},80", call.world.nodes["w1"].address);
+        let Some(number) = call.args[2..].iter().position(|own| *own == target) else { return };
+        let since = call
+            .has_rebooted("w1")
+            .then(|| rebooted.get_or_insert_with(tokio::time::Instant::now).elapsed().as_secs());
+        output.stdout =
+            output.stdout.replace(&format!("{number} refused"), &format!("{number} {}", answer(since)));
+    });
+    trial
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_host_port_stops_the_run() {
+    for startup in ["0s", "200s"] {
+        let trial = with_ingress(startup, |since| if since.is_some() { "silent" } else { "open" }).await;
+        stops_at_w1(&trial, "other nodes cannot reach its host port 80 (DaemonSet shop/ingress").await;
+        trial.status_has(&["node-test@w1:host-port-80"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_local_slow_or_removed_host_port_passes() {
+    let local = with_ingress("0s", |_| "refused").await;
+    local.expect(local.begin().await, Outcome::Done);
+    local.status_lacks("host port");
+
+    let without_probe =
+        with_ingress("0s", |since| if matches!(since, Some(..200)) { "refused" } else { "open" }).await;
+    without_probe.expect(without_probe.begin().await, Outcome::Done);
+
+    let slow =
+        with_ingress("500s", |since| if matches!(since, Some(..400)) { "silent" } else { "open" }).await;
+    slow.expect(slow.begin().await, Outcome::Done);
+    slow.status_has(&["host port 80, because the pod of DaemonSet shop/ingress is not Ready"]);
+
+    let removed = with_ingress("0s", |since| if since.is_some() { "refused" } else { "open" }).await;
+    removed.at_cordon("w1", |world| {
+        world.store.remove("daemonsets", "shop", "ingress");
+        for pod in pods(world, "ingress") {
+            world.store.remove("pods", "shop", pod["metadata"]["name"].as_str().unwrap());
+        }
+    });
+    removed.expect(removed.begin().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_of_a_mirror_leaves_its_registry_untested() {
+    let mut trial = healthy().await;
+    edit(&mut trial, "kup-test-registries", |_, output| {
+        output.stdout = output.stdout.replacen(' ', " [mirrored] ", 1)
+    });
+    trial.expect(trial.begin().await, Outcome::Done);
+    trial.status_has(&["kup did not test the registries behind a mirror"]);
+}

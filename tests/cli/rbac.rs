@@ -141,6 +141,9 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
         # RBAC cannot limit it to dry runs, so the user could run pods as any service account. To grant it:
         #   kubectl create clusterrole kup-admission --verb=create --resource=pods
         #   kubectl create clusterrolebinding kup-admission --clusterrole=kup-admission --user=ann
+        # To test admission policies too, kup must send the dry run as the workload's controller:
+        #   kubectl -n kube-system create role kup-admission --verb=impersonate --resource=serviceaccounts --resource-name=replicaset-controller --resource-name=statefulset-controller
+        #   kubectl -n kube-system create rolebinding kup-admission --role=kup-admission --user=ann
         # If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:
         #   ann ALL=(root) NOPASSWD: ALL
         # To use a password instead, see `kup doc access`.

@@ -150,7 +150,7 @@ pub(crate) fn secrets() -> Arc<Secrets> {
 }
 
 /// The session of a run.
-fn session(run_id: &str, playbook_dir: &Path, ports: &Ports, inventory: &Inventory) -> Session {
+pub(crate) fn session(run_id: &str, playbook_dir: &Path, ports: &Ports, inventory: &Inventory) -> Session {
     Session {
         run_id: run_id.into(),
         playbook_dir: playbook_dir.into(),

@@ -47,6 +47,12 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
         ["id", "-u"] => success("0\n"),
         ["ls", flag @ ("-A" | "-At"), folder] => list(files, folder, *flag == "-At"),
         ["grep", "-Ra", "", folder] => grep_folder(files, folder),
+        ["grep", "-qRsE", "--", pattern, paths @ ..] => {
+            let pattern = regex::bytes::Regex::new(&format!("(?m){pattern}")).ok()?;
+            let is_found =
+                paths.iter().filter_map(|path| files.read(path)).any(|content| pattern.is_match(content));
+            exit(i32::from(!is_found), String::new(), "")
+        }
         ["grep", pattern] => grep(stdin, pattern)?,
         ["grep", "-q", pattern] => Output { stdout: String::new(), ..grep(stdin, pattern)? },
         ["df", args @ ..] => df(args, 80_000_000_000),

@@ -161,6 +161,14 @@ pub(crate) fn without_tag(image: &str) -> &str {
     tag(tagged).map_or(tagged, |tag| &tagged[..tagged.len() - tag.len() - 1])
 }
 
+/// Returns the registry of an image. <https://github.com/distribution/reference/blob/main/normalize.go>
+pub(crate) fn registry_of(image: &str) -> &str {
+    match image.split_once('/') {
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
+        _ => "docker.io",
+    }
+}
+
 /// Returns the images of the containers in a template.
 pub(crate) fn images_of(template: &PodTemplateSpec) -> impl Iterator<Item = &String> {
     template.spec.iter().flat_map(|spec| &spec.containers).flat_map(|container| &container.image)

@@ -10,11 +10,11 @@ use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use runtime::applications::OnWait;
 use tokio::sync::OnceCell;
 
-use super::Watch;
 use super::admission::dry_run;
 use super::admission::replacement::{Replacement, Sample};
 use super::controller::{parts, title};
 use super::pull::{self, Pull};
+use super::{Watch, pull_credentials};
 use crate::api::Source;
 use crate::finding::MISSING_IMAGE;
 use crate::scheduling::volumes::Volumes;
@@ -38,6 +38,8 @@ const QUIET: Duration = Duration::from_secs(5);
 pub(super) struct Images {
     /// The one pull of each image.
     pulls: HashMap<String, Arc<OnceCell<Pull>>>,
+    /// The registries that kup no longer asks, each with whether this applies to pods with or without `imagePullSecrets`.
+    private: HashSet<(String, bool)>,
     /// The workloads that may leave a node, each after this node.
     tested: HashSet<(String, String)>,
 }
@@ -146,13 +148,13 @@ impl Watch {
 
         for container in containers {
             let image = image_of(container);
-            match self.get_image(cx, own, target, container).await {
+            match self.get_image(cx, own, target, container, has_secrets).await {
                 Pull::Present => {}
                 Pull::Untested(why) => self.state().warn(why),
-                Pull::NotFound if has_secrets && pull::may_hide_images(image) => {
-                    self.state()
-                        .warn(pull::untested(image, "it was not found without the pod's imagePullSecrets"));
-                }
+                Pull::Denied => self.state().warn(format!(
+                    "private images from {} were not tested: kup pulls without imagePullSecrets or kubelet credentials",
+                    api::registry_of(image)
+                )),
                 Pull::NotFound => {
                     if self.is_still_used(sample, container).await? {
                         // A resumed drain asks the registry again.
@@ -166,7 +168,14 @@ impl Watch {
     }
 
     /// Does what the kubelet of `node` would do for a container that now runs on `own`.
-    async fn get_image(&self, cx: &Context, own: &Node, node: &Node, container: &Container) -> Pull {
+    async fn get_image(
+        &self,
+        cx: &Context,
+        own: &Node,
+        node: &Node,
+        container: &Container,
+        has_secrets: bool,
+    ) -> Pull {
         let image = image_of(container);
         let Some(host) = host_of(cx, node) else {
             return Pull::Untested(
@@ -180,9 +189,25 @@ impl Watch {
             }
         }
 
+        let registry = api::registry_of(image);
+        let access = (registry.to_string(), has_secrets);
+        if self.state().images.private.contains(&access) {
+            return Pull::Denied;
+        }
+
         let size = pull::size_on(own, image);
         let once = self.state().images.pulls.entry(image.to_string()).or_default().clone();
-        once.get_or_init(|| pull::pull(cx, &host, node, image, size)).await.clone()
+        let result = once.get_or_init(|| pull::pull(cx, &host, node, image, size)).await.clone();
+
+        // A registry or its mirror can answer "not found" for an image that the kubelet's credentials would reveal.
+        if matches!(result, Pull::NotFound | Pull::Denied)
+            && (has_secrets
+                || pull_credentials::kubelet_has(cx, &host, registry).await.or_log() == Some(true))
+        {
+            self.state().images.private.insert(access);
+            return Pull::Denied;
+        }
+        result
     }
 
     async fn layout(&self) -> Result<Arc<Layout>> {
@@ -232,6 +257,7 @@ impl Watch {
         if let Some(metadata) = new.pod["metadata"].as_object_mut() {
             metadata.remove("name");
         }
+        let _alone = self.dry_runs.lock().await;
         let admitted =
             api::call("create a pod (dry run)", dry_run(&self.kube, sample, &new.pod, None)).await.or_log();
 

@@ -37,7 +37,8 @@ mod node;
 mod overlap;
 mod owners;
 mod pods;
-mod pull;
+pub(crate) mod pull;
+mod pull_credentials;
 pub(crate) mod recovery;
 pub(crate) mod returns;
 pub(crate) mod rounds;
@@ -91,6 +92,8 @@ pub(crate) struct Watch {
     pub(crate) attachments: tokio::sync::Mutex<Attachments>,
     /// See [`decide_alone`].
     decisions: tokio::sync::Mutex<()>,
+    /// Held during dry runs, so that parallel drains do not add up to a burst.
+    dry_runs: tokio::sync::Mutex<()>,
 }
 
 /// The current state of the watch.
@@ -179,6 +182,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
         shared: tokio::sync::Mutex::default(),
         attachments: tokio::sync::Mutex::default(),
         decisions: tokio::sync::Mutex::default(),
+        dry_runs: tokio::sync::Mutex::default(),
     }))
 }
 

@@ -22,11 +22,13 @@ const FREE_PERCENT: u64 = 15;
 pub(super) enum Pull {
     Present,
     NotFound,
+    /// The registry demands credentials.
+    Denied,
     /// The warning that says why kup cannot tell.
     Untested(String),
 }
 
-pub(super) fn untested(image: &str, why: &str) -> String {
+fn untested(image: &str, why: &str) -> String {
     format!("image {image} was not tested: {why}")
 }
 
@@ -37,13 +39,6 @@ pub(super) fn size_on(node: &Node, image: &str) -> Option<u64> {
     let images = node.status.as_ref()?.images.as_ref()?;
     let found = images.iter().find(|one| one.names.iter().flatten().any(is_meant))?;
     found.size_bytes.map(i64::unsigned_abs)
-}
-
-/// Returns whether a registry may answer "not found" for a private image. The large public ones ask for credentials instead.
-pub(super) fn may_hide_images(image: &str) -> bool {
-    let Some((host, _)) = image.split_once('/') else { return false };
-    host.contains(['.', ':'])
-        && !["docker.io", "registry-1.docker.io", "quay.io", "ghcr.io", "registry.k8s.io"].contains(&host)
 }
 
 /// Looks for an image on a node, without asking its registry.
@@ -99,10 +94,27 @@ async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str)
         Pull::Untested("image pulls are not tested on nodes without `crictl`".to_string())
     } else if is_missing(error) {
         Pull::NotFound
+    } else if demands_credentials(error) {
+        Pull::Denied
     } else {
         let cause = error.trim_end_matches('"').rsplit(": ").next().unwrap_or_default();
         Pull::Untested(untested(image, &format!("`crictl` failed on {}: {cause}", host.name)))
     }
+}
+
+/// Returns whether a registry has denied a pull.
+pub(crate) fn demands_credentials(error: &str) -> bool {
+    let error = error.to_lowercase();
+    let phrases = [
+        "unauthorized",
+        "forbidden",
+        "access denied",
+        "resource is denied",
+        "authorization failed",
+        "authentication required",
+        "no basic auth",
+    ];
+    phrases.iter().any(|phrase| error.contains(phrase))
 }
 
 /// Returns whether the registry itself has said that it lacks the image.
@@ -136,12 +148,6 @@ mod tests {
         ] {
             assert!(!is_not_found(error), "{error}");
         }
-    }
-
-    #[test]
-    fn a_private_registry_may_hide_its_images() {
-        let all = ["redis:7", "bitnami/redis:7", "quay.io/a/b", "hub.example:5000/a"].map(may_hide_images);
-        assert_eq!(all, [false, false, false, true]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use kube::api::{Api, ListParams};
 use runtime::applications::OnWait;
 use serde_json::value::RawValue;
 
+use super::admission::replacement::Sample;
 use super::admission::{self, Admission, on_server};
 use super::controller::title;
 use super::follow::Sight;
@@ -114,17 +115,15 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
         }
     };
 
-    // One failed call, to the API server or from it to a webhook, proves nothing.
-    let mut samples = pods.samples(nodes.keys().copied());
-    let mut results = admission::test(kube, &samples).await;
-    samples.retain(|sample| {
-        matches!(results.get(&sample.workload), Some(Admission::Refused(_) | Admission::Unknown(_)))
-    });
-    results.extend(admission::test(kube, &samples).await);
-
+    let samples = pods.samples(nodes.keys().copied());
+    let series = admission::test(kube, &*cx.ports.clock, &samples).await;
     let mut gaps = BTreeSet::new();
+    if series.postponed > 0 {
+        gaps.insert(admission::POSTPONED.to_string());
+    }
+
     let mut refusals: BTreeMap<String, (String, Vec<String>)> = BTreeMap::new();
-    for (workload, result) in results {
+    for (workload, result) in series.results {
         match result {
             Admission::Admitted => {
                 all.admitted.insert(workload);
@@ -192,11 +191,15 @@ impl Watch {
         };
         samples.retain(|sample| is_wanted(&sample.workload));
 
-        let results = admission::test(&self.kube, &samples).await;
-        for (workload, result) in &results {
+        let _alone = self.dry_runs.lock().await;
+        let series = admission::test(&self.kube, &*self.session.ports.clock, &samples).await;
+        for (workload, result) in &series.results {
             self.note_admission(workload, result.clone());
         }
-        Ok(results)
+        if series.postponed > 0 {
+            self.state().warn(admission::POSTPONED.to_string());
+        }
+        Ok(series.results)
     }
 
     fn note_admission(&self, workload: &str, result: Admission) {
@@ -259,6 +262,7 @@ impl Watch {
 
     /// Returns one obstacle for all workloads of a node whose new pods the API server does not admit.
     async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
+        let _alone = self.dry_runs.lock().await;
         let mut due = self.state().pods.samples([node]);
         let workloads: Vec<String> = due.iter().map(|sample| sample.workload.clone()).collect();
         due.retain(|sample| {
@@ -268,10 +272,26 @@ impl Watch {
                 .get(&sample.workload)
                 .is_none_or(|last| last.is_outdated(sample.is_on_one_node, self.now()))
         });
-        let mut results = admission::test(&self.kube, &due).await;
-        for sample in &due {
+        // The oldest results come first, so that slow refusals cannot use up the time of every series.
+        due.sort_by_cached_key(|sample| self.state().admissions.get(&sample.workload).map(|last| last.at));
+
+        let mut rest = due.as_slice();
+        loop {
+            rest = self.test_for_drain(cx, node, rest).await;
+            let obstacle = self.known_refusals(cx, node, &workloads);
+            if obstacle.is_some() || rest.is_empty() {
+                return obstacle;
+            }
+        }
+    }
+
+    /// Records the results of one series of dry runs. Returns the samples that it has postponed.
+    async fn test_for_drain<'s>(&self, cx: &Context, node: &str, samples: &'s [Sample]) -> &'s [Sample] {
+        let mut series = admission::test(&self.kube, &*cx.ports.clock, samples).await;
+        let (tested, postponed) = samples.split_at(samples.len() - series.postponed);
+        for sample in tested {
             // A workload without a result wants no new pod.
-            let mut result = results.remove(&sample.workload).unwrap_or(Admission::Admitted);
+            let mut result = series.results.remove(&sample.workload).unwrap_or(Admission::Admitted);
             if result == Admission::Admitted
                 && sample.is_on_one_node
                 && let Some(host) = self.upgraded_server(cx, node)
@@ -283,11 +303,15 @@ impl Watch {
             }
             self.note_admission(&sample.workload, result);
         }
+        postponed
+    }
 
+    /// Returns the obstacle that follows from the last dry runs of a node's workloads.
+    fn known_refusals(&self, cx: &Context, node: &str, workloads: &[String]) -> Option<Obstacle> {
         let mut first = None;
         let mut others = Vec::new();
         let mut findings: Vec<Finding> = Vec::new();
-        for workload in &workloads {
+        for workload in workloads {
             let last = self.state().admissions.get(workload).map(|last| (last.result.clone(), last.since));
             let Some((result, since)) = last else { continue };
             let mut culprit = Culprit::workload(workload).blocking(node);

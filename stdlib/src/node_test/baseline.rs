@@ -8,7 +8,7 @@ use super::compare::PATIENCE;
 use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
 use super::look::{self, Extras, Look, untested};
 use super::turn::Turn;
-use super::{Tester, cluster, in_api, pod, ports, recent, registries};
+use super::{Tester, cluster, host_ports, in_api, pod, ports, recent, registries};
 use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::*;
 
@@ -195,6 +195,10 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
             Some(exposed) => extras.node_ports = exposed.iter().take(ports::MOST).cloned().collect(),
             None => gaps.push(untested("NodePorts", "kup is not allowed to list Services")),
         }
+        match if_available(host_ports::for_baseline(cx, node).await)? {
+            Some(ports) => extras.host_ports = ports,
+            None => gaps.push(untested("host ports", "kup is not allowed to list pods")),
+        }
     }
 
     let mut look = look::at(cx, node, &Facts::new(), &extras).await?;
@@ -207,7 +211,7 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
     gaps.extend(look.unknown.iter().map(|(fact, why)| untested(facts::subject_of(fact), why)));
     for (repository, answer) in look.facts.get(facts::REGISTRY).into_iter().flatten() {
         if answer == FAILED {
-            let registry = format!("the registry {}", registries::registry_of(repository));
+            let registry = format!("the registry {}", api::registry_of(repository));
             gaps.push(untested(&registry, "it was unreachable before the change"));
         }
     }

@@ -6,12 +6,14 @@ use std::path::Path;
 use engine::node_test::Facts;
 
 use super::facts::{
-    self, ADDRESS, AT_BOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER, KUBELET, LIMIT,
-    MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, ROUTE, RUNTIME,
-    SERVICE, SYSTEM, TEST,
+    self, ADDRESS, AT_BOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER, HOST_PORT, KUBELET,
+    LIMIT, MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, ROUTE,
+    RUNTIME, SERVICE, SYSTEM, TEST,
 };
 use super::host_paths::{HostPaths, is_within};
+use super::host_ports::START_PATIENCE;
 use super::look::Look;
+use super::reach::REFUSED;
 use super::registries::{self, LOGIN};
 use super::turn::Asked;
 use crate::verb::*;
@@ -112,6 +114,7 @@ pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &As
     }
     of(ROUTE).iter().for_each(|change| result.route(change, asked));
     of(NODE_PORT).iter().for_each(|change| result.node_port(change));
+    of(HOST_PORT).iter().for_each(|change| result.host_port(change, look));
     for group in [PORT, REACHED_PORT] {
         of(group).iter().for_each(|change| result.port(change, before, asked));
     }
@@ -169,7 +172,7 @@ impl Comparison {
 
     fn registry(&mut self, change: &Change) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
-        let registry = registries::registry_of(change.name);
+        let registry = api::registry_of(change.name);
         let text = match now {
             LOGIN => format!("registry {registry} denies access to the container runtime"),
             _ => format!("the container runtime cannot reach registry {registry}"),
@@ -297,6 +300,17 @@ impl Comparison {
         if facts::is_worse(now, before) {
             let text = format!("other nodes cannot reach its NodePort {}{}", change.name, how_often(now));
             self.lose(change, &format!("node-port-{}", change.name), text, PATIENCE);
+        }
+    }
+
+    fn host_port(&mut self, change: &Change, look: &Look) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        if facts::is_worse(now, before) {
+            // A pod without a readiness probe is Ready before it listens.
+            let is_closed = look.details.get(change.name).is_some_and(|detail| detail.ends_with(REFUSED));
+            let patience = if is_closed { START_PATIENCE } else { PATIENCE };
+            let text = format!("other nodes cannot reach its host port {}{}", change.name, how_often(now));
+            self.lose(change, &format!("{HOST_PORT}-{}", change.name), text, patience);
         }
     }
 

@@ -37,6 +37,8 @@ pub(super) const PORT: &str = "port";
 pub(super) const REACHED_PORT: &str = "reached-port";
 /// The same for NodePorts.
 pub(super) const NODE_PORT: &str = "node-port";
+/// The same for the host ports of DaemonSets.
+pub(super) const HOST_PORT: &str = "host-port";
 /// The state of each systemd service: `running`, `starting`, [`FAILED`], `active` if it can stop by itself, or `idle` if a socket
 /// will start it.
 pub(super) const SERVICE: &str = "service";

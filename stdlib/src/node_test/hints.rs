@@ -2,9 +2,10 @@
 
 use super::compare::Loss;
 use super::facts::{
-    ADDRESS, API, CLOCK, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, HOST, KUBELET,
-    LARGE_PACKETS, LIMIT, LOGS, MOUNT, MTU, NAME_SERVER, NODE_PORT, POD, PORT, REACHED_PORT, REGISTRY,
-    RESOURCE, ROUTE, RUNTIME, SECOND_ADDRESS, SERVICE, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
+    ADDRESS, API, CLOCK, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, HOST,
+    HOST_PORT, KUBELET, LARGE_PACKETS, LIMIT, LOGS, MOUNT, MTU, NAME_SERVER, NODE_PORT, POD, PORT,
+    REACHED_PORT, REGISTRY, RESOURCE, ROUTE, RUNTIME, SECOND_ADDRESS, SERVICE, SERVICE_UPDATES, TEST,
+    TO_OTHER_NODE,
 };
 use crate::verb::*;
 
@@ -72,6 +73,9 @@ fn place(node: &Node, group: &str, name: &str) -> String {
         (MOUNT, _) => format!("`findmnt {name}`, /etc/fstab and `dmesg`"),
         (PORT, _) => format!("the bind address for port {name} (`ss -ltnp`)"),
         (REACHED_PORT, _) => format!("firewall rules for port {name} (`nft list ruleset`)"),
+        (HOST_PORT, _) => format!(
+            "firewall rules for port {name} (`nft list ruleset`) and the log of the pod that serves it"
+        ),
         (NODE_PORT, _) => {
             "firewall rules for NodePorts (`nft list ruleset`) and kube-proxy's `nodePortAddresses`".into()
         }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
 
-use super::facts::{self, CSI, CSI_SOCKET, FAILED, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
+use super::facts::{self, CSI, CSI_SOCKET, FAILED, HOST_PORT, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
+use super::host_ports::HostPort;
 use super::ports::{self, NodePort};
 use super::reach::Reached;
 use super::{in_api, network, on_host, pod, registries, settings};
@@ -34,6 +35,7 @@ pub(super) struct Extras {
     /// A repository of each registry.
     pub(super) repositories: Vec<String>,
     pub(super) node_ports: Vec<NodePort>,
+    pub(super) host_ports: Vec<HostPort>,
 }
 
 impl Look {
@@ -88,7 +90,7 @@ impl Look {
 
     /// Adds the facts of a second look, and keeps the better result of each test.
     pub(super) fn improve(&mut self, mut second: Look) {
-        for group in [TEST, REACHED_PORT, NODE_PORT, REGISTRY] {
+        for group in [TEST, REACHED_PORT, NODE_PORT, HOST_PORT, REGISTRY] {
             let Some(results) = second.facts.get_mut(group) else { continue };
             results.retain(|name, new| {
                 facts::get(&self.facts, group, name).is_none_or(|old| !facts::is_worse(new, old))
@@ -149,7 +151,7 @@ pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extra
         let servers = on_host::read(cx, &host, &object, &tools, &mut look).await?;
         let usable =
             async { name_servers_out.send(network::usable_name_servers(&host, servers, before).await) };
-        let (_, tried) = futures::join!(usable, ports::try_all(cx, node, &extras.node_ports, &mut look));
+        let (_, tried) = futures::join!(usable, ports::try_all(cx, node, extras, &mut look));
         tried?;
         Ok(look)
     };

@@ -21,7 +21,7 @@
 //! Leave out facts that change on their own, or every run becomes noisy. A permanent gap is
 //! `Look::cannot_test`. A failed command is `Look::cannot_read`, which fails the node if the baseline has
 //! that fact. The test creates no Service, because kube-proxy would then sync on every node, and it connects
-//! only to HTTP NodePorts, because a database may block a host after empty connections.
+//! only to HTTP ports, because a database may block a host after empty connections.
 
 pub(crate) mod baseline;
 pub(crate) mod cluster;
@@ -29,6 +29,7 @@ mod compare;
 mod facts;
 mod hints;
 mod host_paths;
+mod host_ports;
 mod in_api;
 mod look;
 mod network;

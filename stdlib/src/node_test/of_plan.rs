@@ -10,7 +10,8 @@ use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
 use super::host_paths::{HostPaths, is_within};
 use super::look::untested;
 use super::on_host::{self, Tools};
-use super::{in_api, pod, policy, ports, turn};
+use super::{host_ports, in_api, pod, policy, ports, turn};
+use crate::applications::admission::failed_webhook;
 use crate::finding::LOST_AT_BOOT;
 use crate::host::together;
 use crate::verb::*;
@@ -65,15 +66,33 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
     }
 
     for (gap, (step, nodes)) in gaps {
-        let hint = if gap.contains("kup is not allowed to") {
-            "`kup rbac` prints the required permissions"
-        } else {
-            ""
-        };
-        let text = format!("on {}, kup cannot test {}", first_of(&nodes, 3), failure::printable(&gap));
-        warnings.push((step, nameless(text).with_hint(hint)));
+        warnings.push((step, warning(&gap, &nodes)));
     }
     warnings
+}
+
+fn warning(gap: &str, nodes: &[String]) -> Finding {
+    let text = format!("on {}, kup cannot test {}", first_of(nodes, 3), failure::printable(gap));
+    if gap.contains("kup is not allowed to") {
+        return nameless(text).with_hint("`kup rbac` prints the required permissions");
+    }
+    if !gap.contains(pod::REJECTED) {
+        return nameless(text);
+    }
+
+    let hint = if failed_webhook(gap).is_some() {
+        "check the pods and certificate of that webhook".to_string()
+    } else if gap.contains("quota") || gap.contains(" per Container") || gap.contains(" per Pod") {
+        "make room for the test pod: `kubectl -n kube-system describe resourcequota,limitrange`".to_string()
+    } else {
+        format!(
+            "exempt pods in kube-system with the label {0}; in a webhook or a policy binding for that namespace, \
+             set `objectSelector: {{matchExpressions: [{{key: {0}, operator: DoesNotExist}}]}}`",
+            api::TEST_POD
+        )
+    };
+    nameless(format!("NO TEST POD, so the run could break every node without noticing: {text}"))
+        .with_hint(hint)
 }
 
 /// Returns what the rights and the policies of the cluster leave untested. They are the same for all nodes.
@@ -92,7 +111,7 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
     Ok(gaps)
 }
 
-/// Names the NodePorts that a run of the plan connects to.
+/// Names the NodePorts and host ports that a run of the plan connects to.
 pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
     let connects =
         |step: &&Step| step.work.is_wanted() && !step.is_turned_off() && turn::tries_node_ports(step);
@@ -108,7 +127,13 @@ pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
         return None;
     }
 
-    let exposed = match ports::exposed(session.ports.kube.as_ref()?).await {
+    let kube = session.ports.kube.as_ref()?;
+    let (of_services, of_daemon_sets) = futures::join!(name_node_ports(kube), host_ports::name_all(kube));
+    of_services.into_iter().chain(of_daemon_sets).reduce(|first, second| format!("{first} and {second}"))
+}
+
+async fn name_node_ports(kube: &kube::Client) -> Option<String> {
+    let exposed = match ports::exposed(kube).await {
         Ok(exposed) => exposed.filter(|exposed| !exposed.is_empty())?,
         Err(failure) => return Some(format!("HTTP NodePorts ({})", failure.message)),
     };

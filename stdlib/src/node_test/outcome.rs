@@ -54,7 +54,9 @@ fn cuts_pods_off(name: &str) -> bool {
     if facts::is_test(name) {
         return !matches!(name, facts::LOGS | facts::CLOCK);
     }
-    matches!(name, "ipv4" | "ipv6") || name.starts_with(facts::NODE_PORT)
+    matches!(name, "ipv4" | "ipv6")
+        || name.starts_with(facts::NODE_PORT)
+        || name.starts_with(facts::HOST_PORT)
 }
 
 /// Returns whether a regression keeps pods off a node even during an outage.

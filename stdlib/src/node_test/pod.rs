@@ -1,5 +1,6 @@
 //! The test pod. It runs the node's own pause image, so it needs no registry, and it names its node, so it starts despite a cordon.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
@@ -20,6 +21,8 @@ use crate::verb::*;
 pub(crate) const PREFIX: &str = "kup-test-";
 
 pub(super) const NO_IMAGE: &str = "no pause image was found on the node";
+
+pub(super) const REJECTED: &str = "the API server rejects the test pod";
 
 const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 
@@ -44,20 +47,48 @@ fn name(cx: &Context, node: &str) -> String {
     format!("{PREFIX}{short}-{}", &hash::of(format!("{} {} {node}", cx.run_id, cx.key))[..8])
 }
 
-pub(super) fn mark(run: &str) -> String {
+fn mark(run: &str) -> String {
     hash::of(run)[..16].to_string()
 }
 
-/// Returns a pod that the Pod Security level `restricted` and usual quotas admit, and that fits on a full node.
+/// Returns the labels of the test pod. Policies often require the recommended ones.
+pub(super) fn labels(run: &str) -> BTreeMap<String, String> {
+    let mark = mark(run);
+    let labels = [
+        (MARK, mark.as_str()),
+        ("app", "kup-node-test"),
+        ("app.kubernetes.io/name", "kup-node-test"),
+        ("app.kubernetes.io/instance", "kup-node-test"),
+        ("app.kubernetes.io/component", "kup-node-test"),
+        ("app.kubernetes.io/version", "1"),
+        ("app.kubernetes.io/part-of", "kup"),
+        ("app.kubernetes.io/managed-by", "kup"),
+    ];
+    labels.map(|(key, value)| (key.to_string(), value.to_string())).into()
+}
+
+/// Returns a pod that the Pod Security level `restricted` and usual policies admit, and that fits on a full node.
 pub(super) fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
     let node_name = node["metadata"]["name"].as_str().unwrap_or_default();
+    // Policies require probes, and that they differ. The pause image serves nothing, so they are due only after the pod's end.
+    let probe = |delay: u32| json!({ "tcpSocket": { "port": 9 }, "initialDelaySeconds": LIFETIME + delay });
+    let security = json!({
+        "privileged": false,
+        "runAsNonRoot": true,
+        "runAsUser": 65535,
+        "runAsGroup": 65535,
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": { "drop": ["ALL"] },
+    });
+
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {
             "name": name(cx, node_name),
             "namespace": api::SYSTEM,
-            "labels": { MARK: mark(&cx.run_id) },
+            "labels": labels(&cx.run_id),
             "annotations": { MARK: mark(&cx.run_id) },
             // A drain refuses a pod without a controller.
             "ownerReferences": [
@@ -78,11 +109,9 @@ pub(super) fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
                 "image": image,
                 "imagePullPolicy": "IfNotPresent",
                 "resources": { "requests": { "cpu": "0", "memory": "0" }, "limits": { "cpu": "1", "memory": "64Mi" } },
-                "securityContext": {
-                    "allowPrivilegeEscalation": false,
-                    "readOnlyRootFilesystem": true,
-                    "capabilities": { "drop": ["ALL"] },
-                },
+                "readinessProbe": probe(0),
+                "livenessProbe": probe(60),
+                "securityContext": security,
             }],
         },
     })
@@ -98,6 +127,25 @@ pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Opt
 
 /// The same for a caller that has checked the permissions.
 pub(super) async fn submit(cx: &Context, pod: &Json) -> Result<Option<String>> {
+    let Some(refusal) = post(cx, pod).await? else { return Ok(None) };
+    let words = refusal.to_lowercase();
+    if !["cpu", "memory", "resources", "requests", "limit"].iter().any(|word| words.contains(word)) {
+        return Ok(Some(refusal));
+    }
+
+    // A LimitRange can set a minimum, a maximum or a ratio. A pod without resources gets its defaults.
+    let small = json!({ "cpu": "100m", "memory": "64Mi" });
+    for resources in [json!({ "requests": small, "limits": small }), json!({})] {
+        let mut resized = pod.clone();
+        resized["spec"]["containers"][0]["resources"] = resources;
+        if post(cx, &resized).await?.is_none() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(refusal))
+}
+
+async fn post(cx: &Context, pod: &Json) -> Result<Option<String>> {
     const WHAT: &str = "create the test pod";
     let kube = api::client(&cx.ports)?;
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
@@ -121,10 +169,7 @@ pub(super) async fn submit(cx: &Context, pod: &Json) -> Result<Option<String>> {
         _ if is_refusal => {
             // The same words for each node let the views name all nodes together.
             let said = runtime::port::api_message(status).replace(name, "kup-test");
-            Ok(Some(format!(
-                "the API server rejects the test pod: {}",
-                said.chars().take(300).collect::<String>()
-            )))
+            Ok(Some(format!("{REJECTED}: {}", said.chars().take(300).collect::<String>())))
         }
         _ => Err(api::failure(WHAT, &error)),
     }

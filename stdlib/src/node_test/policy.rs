@@ -21,7 +21,7 @@ async fn selecting(cx: &Context, direction: &str) -> Result<Option<Vec<Json>>> {
     let policies = api::objects("list the NetworkPolicies", &kube, PATH, ListParams::default()).await?;
     let Some(mut policies) = policies else { return Ok(None) };
 
-    let labels = [(LABEL.to_string(), pod::mark(&cx.run_id))].into();
+    let labels = pod::labels(&cx.run_id);
     policies.retain(|policy| {
         let spec = &policy["spec"];
         let selector = serde_json::from_value(spec["podSelector"].clone()).unwrap_or_default();

@@ -1,13 +1,13 @@
-//! Tries the ports of a node from other nodes: those of Kubernetes, and a few NodePorts. These must be for HTTP, which gets TCP
-//! health checks all day. A database can block a host that opens empty connections.
+//! Tries the ports of a node from other nodes: those of Kubernetes, and a few NodePorts and host ports. These must be for HTTP,
+//! which gets TCP health checks all day. A database can block a host that opens empty connections.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use kube::api::ListParams;
 
-use super::facts::{self, NODE_PORT, OK, PORT, REACHED_PORT};
-use super::look::Look;
+use super::facts::{self, HOST_PORT, NODE_PORT, OK, PORT, REACHED_PORT};
+use super::look::{Extras, Look};
 use super::other_nodes;
 use super::reach::{self, Target, Try};
 use crate::scheduling::balancers;
@@ -16,7 +16,7 @@ use crate::verb::*;
 /// The maximum number of NodePorts for one node.
 pub(super) const MOST: usize = 4;
 
-const HTTP_PORTS: [u64; 4] = [80, 443, 8080, 8443];
+pub(super) const HTTP_PORTS: [u64; 4] = [80, 443, 8080, 8443];
 const HTTP_WORDS: [&str; 8] = ["http", "https", "http2", "h2c", "web", "websecure", "ws", "wss"];
 
 /// A NodePort that a drained node must serve too.
@@ -49,7 +49,8 @@ fn of_service(service: &Json) -> Vec<NodePort> {
     numbers.map(|number| NodePort { number: number.to_string(), service: balancers::name(service) }).collect()
 }
 
-fn is_http(port: &Json) -> bool {
+/// Judges a port in the form that a Service has.
+pub(super) fn is_http(port: &Json) -> bool {
     let names_http =
         |text: &str| text.to_lowercase().split(['-', '/']).any(|word| HTTP_WORDS.contains(&word));
     if port["protocol"].as_str().is_some_and(|protocol| protocol != "TCP") {
@@ -61,20 +62,25 @@ fn is_http(port: &Json) -> bool {
     port["name"].as_str().is_some_and(names_http) || HTTP_PORTS.iter().any(|number| port["port"] == *number)
 }
 
-/// Lets other nodes try these NodePorts, and the ports that a look has found.
-pub(super) async fn try_all(
-    cx: &Context,
-    node: &Node,
-    node_ports: &[NodePort],
-    look: &mut Look,
-) -> Result<()> {
+/// Lets other nodes try the extra ports, and the ports that a look has found.
+pub(super) async fn try_all(cx: &Context, node: &Node, extras: &Extras, look: &mut Look) -> Result<()> {
+    let Extras { node_ports, host_ports, .. } = extras;
     let own = look.facts.get(PORT).into_iter().flat_map(BTreeMap::keys);
-    let numbers: Vec<String> = own.chain(node_ports.iter().map(|port| &port.number)).cloned().collect();
+    let mut numbers: Vec<String> = own.chain(node_ports.iter().map(|port| &port.number)).cloned().collect();
+    let host_ports = Vec::from_iter(host_ports.iter().filter(|port| !numbers.contains(&port.number)));
+    numbers.extend(host_ports.iter().map(|port| port.number.clone()));
     let results = reach::from_others(cx, node, &|_| tries(node, &numbers)).await;
     let Some(results) = look.unless_unknown(REACHED_PORT, results)? else { return Ok(()) };
 
     let mut failed = Vec::new();
     for (number, reached) in results {
+        if let Some(port) = host_ports.iter().find(|port| port.number == number) {
+            facts::set(&mut look.facts, HOST_PORT, &number, reached.result);
+            if reached.result != OK {
+                look.details.insert(number, format!("DaemonSet {}: {}", port.daemon_set, reached.detail));
+            }
+            continue;
+        }
         let Some(port) = node_ports.iter().find(|port| port.number == number) else {
             facts::set(&mut look.facts, REACHED_PORT, &number, reached.result);
             continue;

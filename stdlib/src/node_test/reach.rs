@@ -28,6 +28,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(6);
 /// A port on which the test pod does not listen. Its refusal is an answer.
 pub(super) const CLOSED_PORT: u16 = 9;
 
+pub(super) const REFUSED: &str = "refused the connection";
+
 /// Something that a test connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Target {
@@ -71,7 +73,7 @@ impl Target {
         match (answer, self) {
             ("open", _) => None,
             ("refused", Target::Tcp(address)) if address.port() == CLOSED_PORT => None,
-            ("refused", _) => Some(format!("{self} refused the connection")),
+            ("refused", _) => Some(format!("{self} {REFUSED}")),
             ("silent", _) => Some(format!("{self} timed out")),
             _ => Some(format!("{self} is unreachable")),
         }

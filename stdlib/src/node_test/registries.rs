@@ -7,12 +7,16 @@ use super::facts::{self, FAILED, OK, REGISTRY};
 use super::look::Look;
 use super::on_host::Tools;
 use super::other_nodes;
-use crate::api::Source;
+use crate::api::{Source, registry_of};
+use crate::applications::pull::demands_credentials;
 use crate::scripts;
 use crate::verb::*;
 
 /// The answer of a registry that wants a password. It is between [`OK`] and [`FAILED`].
 pub(super) const LOGIN: &str = "login";
+
+/// The script's mark for a registry whose own answer a mirror can hide.
+const MIRRORED: &str = "[mirrored]";
 
 /// The maximum number of registries for one node.
 const MOST: usize = 8;
@@ -26,14 +30,6 @@ pub(super) async fn of_pods(cx: &Context, node: &Node) -> Result<Vec<String>> {
         repositories.entry(registry_of(repository)).or_insert(repository);
     }
     Ok(repositories.into_values().take(MOST).map(str::to_string).collect())
-}
-
-/// Returns the registry of a repository. <https://github.com/distribution/reference/blob/main/normalize.go>
-pub(super) fn registry_of(repository: &str) -> &str {
-    match repository.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
-        _ => "docker.io",
-    }
 }
 
 /// Asks the registry of each repository.
@@ -50,7 +46,12 @@ pub(super) async fn ask(cx: &Context, node: &Node, tools: &Tools, repositories: 
         let answer = answer_in(&error);
         facts::set(&mut look.facts, REGISTRY, &repository, answer);
         if answer != OK {
-            look.details.insert(repository, last_cause(&error));
+            look.details.insert(repository, last_cause(error.trim_start_matches(MIRRORED).trim_start()));
+        } else if error.starts_with(MIRRORED) && look.untested.is_empty() {
+            look.cannot_test(
+                "the registries behind a mirror",
+                "containerd 2 reports only the mirror's answer",
+            );
         }
     }
     Ok(look)
@@ -90,14 +91,7 @@ async fn errors(cx: &Context, node: &Node, repositories: &[String]) -> Result<Ve
 fn answer_in(error: &str) -> &'static str {
     let error = error.to_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| error.contains(word));
-    if has(&[
-        "unauthorized",
-        "forbidden",
-        "access denied",
-        "authorization failed",
-        "authentication required",
-        "no basic auth",
-    ]) {
+    if demands_credentials(&error) {
         LOGIN
     } else if has(&[
         "not found",

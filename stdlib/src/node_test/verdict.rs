@@ -5,10 +5,11 @@ use serde::Serialize;
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
 use super::facts::{
-    self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, PORT, REGISTRY, SERVICE_UPDATES,
-    TEST,
+    self, API, DNS, ESSENTIAL, FAILED, GROUPS, HOST_PORT, LIMIT, NODE_PORT, OK, POD, PORT, REGISTRY,
+    SERVICE_UPDATES, TEST,
 };
 use super::host_paths::HostPaths;
+use super::host_ports::{self, HostPort, START_PATIENCE};
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
 use super::{
@@ -79,7 +80,7 @@ impl Verdict {
         facts::add(&mut expected, lost.clone());
         let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
 
-        let extras = extras(cx, &expected, is_unchanged).await?;
+        let extras = extras(cx, node, &expected, is_unchanged).await?;
         let mut look = look::at(cx, node, &expected, &extras).await?;
         if !look.unknown.is_empty() && expected.is_empty() {
             // No baseline makes the step insist on these facts, so a single error would leave them out.
@@ -108,6 +109,7 @@ impl Verdict {
             }
         }
         let Comparison { mut losses, differences } = compare::compare(&expected, &look, &paths, &asked);
+        await_unready_servers(&extras.host_ports, history.waited, &mut losses, &mut look);
         losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
         name_uncompared(&baseline, &mut look);
 
@@ -218,8 +220,8 @@ fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (Before, Asked) {
     (before, asked)
 }
 
-/// Returns the registries and the NodePorts that the baseline has results for. An unchanged node gets the NodePorts of the plan.
-async fn extras(cx: &Context, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
+/// Returns the registries and the ports that the baseline has results for. An unchanged node gets the NodePorts of the plan.
+async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
     let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
@@ -235,7 +237,32 @@ async fn extras(cx: &Context, expected: &Facts, is_unchanged: bool) -> Result<Ex
             None => warn_in_step("kup is not allowed to list Services, so NodePorts were not tested".into()),
         }
     }
-    Ok(Extras { repositories, node_ports })
+
+    // A port that only listens on localhost has failed before, and that of a removed DaemonSet is no longer listed.
+    let mut reached = expected.get(HOST_PORT).cloned().unwrap_or_default();
+    reached.retain(|_, result| result != FAILED);
+    let mut host_ports = Vec::new();
+    if tries_node_ports && !reached.is_empty() {
+        host_ports = host_ports::of_node(cx, node).await?;
+        host_ports.retain(|port| reached.remove(&port.number).is_some());
+    }
+    Ok(Extras { repositories, node_ports, host_ports })
+}
+
+/// Waits a while for the host ports of unready pods, and then leaves these pods to the workload watch. They may need the uncordon.
+fn await_unready_servers(ports: &[HostPort], waited: Duration, losses: &mut Vec<Loss>, look: &mut Look) {
+    for port in ports.iter().filter(|port| !port.is_ready) {
+        let fact = (HOST_PORT, port.number.clone());
+        let Some(index) = losses.iter().position(|loss| loss.fact == fact) else { continue };
+        let why = format!("the pod of DaemonSet {} is not Ready", port.daemon_set);
+        if waited < START_PATIENCE {
+            losses[index].patience = Duration::MAX;
+            losses[index].text = format!("host port {} is unreachable, and {why}", port.number);
+        } else {
+            losses.remove(index);
+            look.cannot_test(&format!("host port {}", port.number), &why);
+        }
+    }
 }
 
 /// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.

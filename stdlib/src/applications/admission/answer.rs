@@ -5,20 +5,6 @@ use super::{Admission, NO_PERMISSION};
 /// Policy engines can print whole reports.
 const LONGEST: usize = 600;
 
-/// Phrases of policies that restrict who may create pods.
-const ABOUT_CREATOR: [&str; 10] = [
-    "userinfo",
-    "directly",
-    "created by",
-    "only controllers",
-    "may create",
-    "can create",
-    "allowed to create",
-    "permitted to create",
-    "bare pod",
-    "naked pod",
-];
-
 /// Returns what an error means, or `None` if it is not from admission. With `is_copy`, kup has sent a copy of a running pod.
 pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
     let has = |phrase: &str| words.contains(phrase);
@@ -46,7 +32,10 @@ pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
     }
     // Webhooks have already mutated a running pod, and its operator may have exemptions.
     if is_copy {
-        return Some(Admission::Untested(format!("a copy of a running pod was rejected: {shown}")));
+        return Some(Admission::Untested(match policy(words) {
+            Some(policy) => format!("{policy} rejects a copy of a running pod"),
+            None => format!("a copy of a running pod was rejected: {shown}"),
+        }));
     }
     Some(Admission::Refused(shown))
 }
@@ -62,9 +51,14 @@ pub(crate) fn failed_webhook(words: &str) -> Option<&str> {
     words.split_once("failed calling webhook \"")?.1.split('"').next()
 }
 
-/// Returns whether a webhook or an admission policy has denied the pod.
-pub(super) fn is_of_policy(words: &str) -> bool {
-    words.contains("denied the request") || words.contains("denied request")
+/// Returns the webhook or admission policy that has denied the pod. The rest of its message differs between workloads.
+pub(super) fn policy(words: &str) -> Option<&str> {
+    let (start, _) = words.split_once("denied the request").or(words.split_once("denied request"))?;
+    without_pod_name(start).trim_end().split(" with binding ").next()
+}
+
+fn is_of_policy(words: &str) -> bool {
+    policy(words).is_some()
 }
 
 /// Returns whether a refusal needs a repair. An unreachable webhook may be restarting, and terminating pods free their quota.
@@ -73,14 +67,6 @@ pub(crate) fn is_lasting(words: &str) -> bool {
         return words.contains("x509");
     }
     is_of_policy(words) || words.contains("PodSecurity") || words.contains("not found")
-}
-
-/// Returns whether a policy objects to the `user` who creates the pod.
-pub(super) fn is_about_creator(words: &str, user: &str) -> bool {
-    let names_user =
-        words.split([' ', '"', '\'', '`', ',', '<', '>']).any(|word| word.trim_end_matches('.') == user);
-    let words = words.to_lowercase();
-    (names_user && !user.is_empty()) || ABOUT_CREATOR.iter().any(|phrase| words.contains(phrase))
 }
 
 #[cfg(test)]
@@ -119,9 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn tells_a_policy_about_the_creator_from_one_about_the_pod() {
-        assert!(is_about_creator("denied request: user \"ann\" is not in the group deployers", "ann"));
-        assert!(is_about_creator("denied request: Pods must be created by a controller", ""));
-        assert!(!is_about_creator(DENIED, "ann") && !is_about_creator(DENIED, ""));
+    fn finds_the_policy_in_a_denial() {
+        assert_eq!(policy(DENIED), Some("admission webhook \"policy.example\""));
+        let words =
+            "pods \"a\" is forbidden: ValidatingAdmissionPolicy 'gitops' with binding 'b' denied request: no";
+        assert_eq!((policy(words), policy(EXPIRED)), (Some("ValidatingAdmissionPolicy 'gitops'"), None));
     }
 }

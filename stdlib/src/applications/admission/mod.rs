@@ -3,26 +3,28 @@
 
 mod answer;
 pub(super) mod on_server;
+mod pace;
 mod quota;
 pub(super) mod replacement;
 
-use std::collections::BTreeMap;
+use runtime::port::Clock;
 
-use futures::StreamExt;
-
-pub(super) use self::answer::{failed_webhook, is_lasting};
+pub(crate) use self::answer::{failed_webhook, is_lasting};
+use self::pace::Series;
 use self::replacement::{REPLICA_SET_USER, Replacement, Sample};
 use super::controller::{parts, title};
 use crate::finding::{ADMISSION, WEBHOOK};
 use crate::verb::*;
 
-/// How many workloads are tested at the same time.
-const AT_ONCE: usize = 8;
-
 const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc access`";
 
-const AS_OWN_USER: &str =
-    "tested as kup's user; if the policy exempts controllers, let kup impersonate them: `kup doc access`";
+/// The warning for a series that has run out of time.
+pub(super) const POSTPONED: &str =
+    "pod admission is slow, so kup tests some workloads only just before their drain";
+
+/// The groups of the controllers' service accounts.
+const CONTROLLER_GROUPS: [&str; 3] =
+    ["system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system"];
 
 /// The result of a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,29 +62,24 @@ pub(super) fn untested(why: &str) -> String {
     format!("pod admission was not tested: {why}")
 }
 
-/// Tests workloads. One that creates no more pods has no result.
+/// Tests workloads, in their order.
 #[runtime::boxed]
-pub(super) async fn test(kube: &kube::Client, samples: &[Sample]) -> BTreeMap<String, Admission> {
+pub(super) async fn test(kube: &kube::Client, clock: &dyn Clock, samples: &[Sample]) -> Series {
     if samples.is_empty() {
-        return BTreeMap::new();
+        return Series::default();
     }
     if lacks_permission(kube).await {
         let result = Admission::Untested(NO_PERMISSION.to_string());
-        return samples.iter().map(|sample| (sample.workload.clone(), result.clone())).collect();
+        let results = samples.iter().map(|sample| (sample.workload.clone(), result.clone())).collect();
+        return Series { results, postponed: 0 };
     }
 
     // If the review fails, each dry run finds out whether kup may impersonate.
-    let seen_as = user_name(kube, Some(REPLICA_SET_USER)).await.or_log();
-    let may_impersonate = seen_as.is_none_or(|user| user == REPLICA_SET_USER);
-    let tests: Vec<_> = samples.iter().map(|sample| test_one(kube, sample, may_impersonate)).collect();
-    let answers: Vec<_> = futures::stream::iter(tests).buffered(AT_ONCE).collect().await;
-    let mut results = BTreeMap::new();
-    for (sample, answer) in samples.iter().zip(answers) {
-        if let Some(result) = answer.unwrap_or_else(|failure| Some(without_answer(failure))) {
-            results.insert(sample.workload.clone(), result);
-        }
-    }
-    results
+    let may_impersonate = passes_as_controller(kube).await.or_log().unwrap_or(true);
+    let test = |sample| async move {
+        test_one(kube, sample, may_impersonate).await.unwrap_or_else(|failure| Some(without_answer(failure)))
+    };
+    pace::run(clock, samples, test).await
 }
 
 pub(super) fn without_answer(failure: Failure) -> Admission {
@@ -103,14 +100,16 @@ async fn test_one(kube: &kube::Client, sample: &Sample, may_impersonate: bool) -
         }
     }
 
-    let words = match judge(kube, sample, &new, None).await? {
-        Admission::Refused(words) if answer::is_of_policy(&words) => words,
-        result => return Ok(Some(result)),
-    };
-    if answer::is_about_creator(&words, &user_name(kube, None).await?) {
-        return Ok(Some(Admission::Untested(format!("a policy depends on who creates the pod: {words}"))));
+    let result = judge(kube, sample, &new, None).await?;
+    if let Admission::Refused(words) = &result
+        && let Some(policy) = answer::policy(words)
+    {
+        return Ok(Some(Admission::Untested(format!(
+            "{policy} rejects pods from kup's user, but may admit them from controllers; to test this, \
+             grant the `impersonate` permission that `kup rbac` prints, and use a kubeconfig without `as`"
+        ))));
     }
-    Ok(Some(Admission::Refused(format!("{words} ({AS_OWN_USER})"))))
+    Ok(Some(result))
 }
 
 /// Sends a dry run, and reads its answer.
@@ -165,12 +164,16 @@ async fn lacks_permission(kube: &kube::Client) -> bool {
     answer.is_some_and(|answer| answer["status"]["allowed"] == false)
 }
 
-/// Returns the user that the API server sees; empty if the review is forbidden or not served.
-async fn user_name(kube: &kube::Client, impersonated: Option<&str>) -> Result<String> {
+/// Returns whether impersonation gives kup the identity of a controller. `as-groups` in a kubeconfig replaces its groups.
+async fn passes_as_controller(kube: &kube::Client) -> Result<bool> {
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
-    let asked = post(kube, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &review, impersonated);
+    let asked =
+        post(kube, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &review, Some(REPLICA_SET_USER));
     let answer = if_available(api::call("read kup's user name", asked).await)?.unwrap_or_default();
-    Ok(answer["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_string())
+
+    let user = &answer["status"]["userInfo"];
+    let mut groups = user["groups"].as_array().into_iter().flatten().filter_map(Json::as_str);
+    Ok(user["username"] == REPLICA_SET_USER && groups.all(|group| CONTROLLER_GROUPS.contains(&group)))
 }
 
 #[runtime::boxed]
