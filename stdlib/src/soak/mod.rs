@@ -108,8 +108,9 @@ impl Soak<'_> {
 
     /// Waits for the moved pods and for the `rest` of the soak time, and fails at the first regression.
     async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<Report> {
-        let end = self.cx.ports.clock.now() + rest;
+        // A slow start must not use up the soak.
         self.await_moved_pods().await?;
+        let end = self.cx.ports.clock.now() + rest;
         if self.time().is_zero() {
             return Ok(self.task.report(Phase::Passed, String::new()));
         }
