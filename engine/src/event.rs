@@ -357,9 +357,9 @@ pub enum Event {
     /// for the first time, and those that a user accepted. `objects` lists existing problems with operator-managed objects.
     /// `baseline` lists all workloads, as counted by `note workloads`. `traffic` shows whether the node is a backend for
     /// Service load balancers, and is repeated when that changes.
+    /// `history` lists a workload's crashes, and its trouble that is unrelated to the run.
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
-    /// `history` lists a workload's crashes, and its trouble that is unrelated to the run.
     ApplicationsNoted(Box<Noted>),
     /// A node test ran. Before the node's first change, `before` contains its baseline. After the node passes `try node`,
     /// `differences` lists changes not seen on an earlier node, and `untested` lists what kup could not test.

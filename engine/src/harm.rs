@@ -1,7 +1,7 @@
 //! The harm of a run, as the run itself has measured it: when the API and the user's addresses did not answer, and how few ready
 //! pods each workload had. The journal has only the changes. All times are in milliseconds since the start of the run.
 
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::WORKLOAD;
@@ -76,6 +76,10 @@ pub struct Harm {
     pub gaps: u32,
     /// The workloads that have had an incident.
     history: IndexMap<String, History>,
+    /// The workloads that lacked pods in the cluster baseline.
+    degraded_before: IndexSet<String>,
+    /// The workloads at which a checkpoint has failed.
+    regressed: IndexSet<String>,
     /// When a workload restarted in an API outage, until it has recovered.
     restarted_at: IndexMap<String, u64>,
     /// The Ready pods of each workload in the cluster baseline, until it has had fewer.
@@ -152,9 +156,16 @@ impl Harm {
             Event::ClusterChecked(checked) if !checked.inherited => {
                 for (name, fact) in checked.baseline.iter().filter_map(|facts| facts.get(WORKLOAD)).flatten()
                 {
-                    let ready = fact.split(' ').next().and_then(|ready| ready.parse().ok());
-                    self.intact.insert(name.clone(), ready.unwrap_or(0));
+                    let mut numbers = fact.split(' ').map(|number| number.parse().unwrap_or(0));
+                    let ready = numbers.next().unwrap_or(0);
+                    self.intact.insert(name.clone(), ready);
+                    if numbers.next().is_some_and(|wanted| ready < wanted) {
+                        self.degraded_before.insert(name.clone());
+                    }
                 }
+            }
+            Event::StepFailed { failure, .. } if failure.is_regression => {
+                self.regressed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));
             }
             Event::RunFinished { .. } => self.end_all(at),
             // After a crash, nothing is known about the time after the last event.
@@ -205,11 +216,12 @@ impl Harm {
                 all.insert(name.as_str(), cause);
             }
         }
-        for (name, had) in &self.intact {
-            if self.missing(name).is_some_and(|now| *had < now.before) {
+        for name in &self.degraded_before {
+            if self.missing(name).is_some() && self.intact.contains_key(name) {
                 all.entry(name.as_str()).or_insert(Cause::AlreadyDegraded);
             }
         }
+        all.retain(|name, _| !self.regressed.contains(*name));
         all
     }
 

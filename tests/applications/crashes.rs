@@ -200,3 +200,38 @@ async fn an_operator_may_restart_in_the_api_outage_but_not_keep_crashing_after_i
         }]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_right_after_the_start_holds_the_last_good_pod() {
+    let trial = Trial::new(&shape(2, &[r#"name = "java", replicas = 2"#])).await;
+    crashes_on(&trial, "java", &["w1"]);
+    let moved = |world: &World| {
+        let is_ready_on_w1 = |pod: &Arc<Value>| {
+            pod["spec"]["nodeName"] == "w1" && pod["status"]["containerStatuses"][0]["ready"] == true
+        };
+        pods(world, "java").into_iter().find(is_ready_on_w1)
+    };
+    trial.when(
+        move |world| is_cordoned(world, "w2") && moved(world).is_some(),
+        move |world| {
+            let pod = moved(world).unwrap();
+            set_running(world, &pod, false);
+        },
+    );
+    let lowest = trial.lowest("java");
+
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert_eq!((trial.drained(), lowest()), (vec!["w1".to_string()], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_that_works_on_unchanged_nodes_does_not_excuse_crashes() {
+    let trial = Trial::new(&shape(3, &[JAVA])).await;
+    crashes_on(&trial, "java", &["w1"]);
+    trial.at_cordon("w1", |world| {
+        let template = json!({ "metadata": { "annotations": { "restartedAt": "now" } } });
+        patch(world, "deployments", "shop/java", json!({ "spec": { "template": template } }));
+    });
+    trial.expect(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["shop/java keeps crashing"]);
+}

@@ -43,7 +43,9 @@ fn passes(situation: Situation, judge: Judge) -> bool {
 fn playbook(judge: Judge) -> String {
     let (in_lane, at_end) = match judge {
         Judge::WaitApplications | Judge::Checkpoint => ("", ""),
-        Judge::WaitPods => ("read command \"sleep 180\"\n wait pods moved.owners { timeout 2m }", ""),
+        Judge::WaitPods => {
+            ("read command \"sleep 180\" { timeout 5m }\n wait pods moved.owners { timeout 2m }", "")
+        }
         Judge::WaitWorkloads => ("", "wait workloads"),
         Judge::CheckWorkloads => ("", "check workloads before=saved.path"),
     };

@@ -516,9 +516,11 @@ impl Pods {
             was_steady: was_steady && !has_exited && ready_since.is_none(),
         };
 
-        // A pod that never becomes steady is simply missing. Many crash a few times while they wait for another one.
+        // A pod that never becomes Ready is simply missing.
         if has_exited && was_steady {
             self.incidents.push((Incident::Exit, pod.clone()));
+        } else if has_exited && old.is_some_and(|old| old.ready_since.is_some()) {
+            self.incidents.push((Incident::EarlyExit, pod.clone()));
         }
         if revision == Some(known_revisions) {
             self.incidents.push((Incident::NewRevision, pod.clone()));

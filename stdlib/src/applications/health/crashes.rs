@@ -85,19 +85,16 @@ impl State {
         Some(Obstacle { limit: LONGEST_BACKOFF + LONGEST_HOLD, ..obstacle })
     }
 
-    /// Returns a suspect workload that has a good pod on a node. With `only`, other workloads do not count.
+    /// Returns a suspect workload that holds up the drain of a node. With `only`, other workloads do not count.
     pub(in crate::applications) fn held_on(
         &self,
         node: &str,
         only: Option<WorkloadId>,
         now: Duration,
     ) -> Option<Obstacle> {
-        let has_good_pod = |index: WorkloadId| {
-            only.is_none_or(|only| only == index)
-                && self.pods.on(node).any(|pod| pod.workload == index && pod.ready_since.is_some())
-                && !self.crashes_on(index, node, now)
-        };
-        self.suspect(has_good_pod, now)
+        let is_held =
+            |index: WorkloadId| only.is_none_or(|only| only == index) && !self.crashes_on(index, node, now);
+        self.suspect(is_held, now)
     }
 
     fn worst_crash(&self, index: WorkloadId, now: Duration) -> Option<(&str, &Crashes)> {

@@ -6,7 +6,7 @@ use engine::workload_history::{Cause, Crashes};
 use super::listed::Listed;
 use super::{Evidence, Stability, Unrelated};
 use crate::applications::controller::parts;
-use crate::applications::pods::{Pod, WorkloadId};
+use crate::applications::pods::{Pod, SETTLE, WorkloadId};
 use crate::applications::{State, Watch};
 use crate::verb::*;
 
@@ -95,7 +95,7 @@ impl State {
         for pod in self.pods.of(index).filter(|pod| !pod.is_leaving) {
             if pod.is_steady(workload.settle(), now) {
                 others += 1;
-            } else if let Some(cause) = self.own_cause(pod, rollout) {
+            } else if let Some(cause) = self.own_cause(pod, rollout, now) {
                 causes.push(cause);
             } else if flapping > 0 && pod.can_run() {
                 flapping -= 1;
@@ -125,7 +125,7 @@ impl State {
 
     /// Returns whether the run is not at fault if this pod fails.
     pub(in crate::applications) fn is_unrelated(&self, pod: &Pod, now: Duration) -> bool {
-        self.own_cause(pod, self.unproven_revision(pod.workload, now)).is_some()
+        self.own_cause(pod, self.unproven_revision(pod.workload, now), now).is_some()
     }
 
     /// A crash loop has no fixed number of ready pods that a user could accept.
@@ -134,7 +134,16 @@ impl State {
             && self.notes.before_accepting.contains_key(self.pods.name(index))
     }
 
-    fn own_cause(&self, pod: &Pod, rollout: Option<usize>) -> Option<Cause> {
+    /// Returns whether a pod fails on a changed node, while the same revision runs for longer on an unchanged one.
+    fn fails_only_here(&self, pod: &Pod, now: Duration) -> bool {
+        let is_changed = |pod: &Pod| self.pods.node_of(pod).is_some_and(|node| self.is_changed(node));
+        let longer = SETTLE + Duration::from_secs(pod.exit.as_ref().map_or(0, |exit| exit.uptime));
+        let mut equals = self.pods.of(pod.workload).filter(|other| other.revision == pod.revision);
+        is_changed(pod)
+            && equals.any(|other| !is_changed(other) && other.exit.is_none() && other.is_steady(longer, now))
+    }
+
+    fn own_cause(&self, pod: &Pod, rollout: Option<usize>, now: Duration) -> Option<Cause> {
         let name = self.pods.name(pod.workload);
         if self.pods.workloads[pod.workload].history.flapping.contains(&*pod.name) && pod.can_run() {
             return Some(Cause::Flapping);
@@ -142,7 +151,7 @@ impl State {
         if pod.exit.is_some() && self.has_accepted_crashes(pod.workload) {
             return Some(Cause::Accepted);
         }
-        if rollout.is_some() && pod.revision == rollout {
+        if rollout.is_some() && pod.revision == rollout && !self.fails_only_here(pod, now) {
             return Some(Cause::Rollout);
         }
         let is_untouched = !self.is_on_touched_node(pod) && !self.may_have_evicted(name);

@@ -9,7 +9,7 @@ use engine::workload_history::{Cause, History};
 use super::crashes::Unresolved;
 use crate::api::Exit;
 use crate::applications::controller::parts;
-use crate::applications::pods::{Pod, Role, SETTLE, WorkloadId};
+use crate::applications::pods::{Pod, Role, WorkloadId};
 use crate::applications::{State, Watch};
 use crate::verb::*;
 use crate::workload::has_equal_pods;
@@ -27,6 +27,8 @@ const LONGEST_LOOP: u64 = 3600;
 pub(in crate::applications) enum Incident {
     /// A container has exited after its pod was steady.
     Exit,
+    /// The same, only a moment after the pod became Ready.
+    EarlyExit,
     /// It is the first pod of its revision.
     NewRevision,
     /// It has shown that its revision works.
@@ -94,6 +96,12 @@ impl State {
         self.is_changed(node)
             || self.notes.changes.changing.contains(node)
             || self.notes.nodes.contains_key(node)
+    }
+
+    /// Returns whether a pod came to its node after the change, so that it cannot have restarted with the node.
+    fn is_moved(&self, pod: &Pod) -> bool {
+        self.notes.changes.drained.contains(self.pods.name(pod.workload))
+            && self.pods.node_of(pod).is_some_and(|node| self.is_changed(node))
     }
 
     /// Returns whether the run itself may have edited a workload. An upgrade replaces the system's add-ons, and a user's command
@@ -190,6 +198,12 @@ impl Watch {
                     let is_repeated = state.add_exit(&mut history, &pod, now);
                     state.pods.workloads[index].has_crashed_again |= is_repeated;
                 }
+                // Many pods crash a few times while they wait for another one, so this only starts a hold.
+                Incident::EarlyExit => {
+                    if state.is_moved(&pod) && !history.crashes.contains_key(&*pod.name) {
+                        state.add_exit(&mut history, &pod, now);
+                    }
+                }
                 Incident::NewRevision => state.add_rollout(&mut history, &pod, now),
                 Incident::Proven => history.rollout = None,
                 Incident::Evicted { is_preempted } => {
@@ -264,10 +278,7 @@ impl Watch {
                     continue;
                 }
 
-                // Only a pod that came after the drain cannot have restarted with its node.
-                let is_moved = state.notes.changes.drained.contains(name) && state.is_on_touched_node(pod);
-                let has_run = pod.exit.as_ref().is_some_and(|exit| exit.uptime >= SETTLE.as_secs());
-                if is_moved && has_run && history.unrelated != Some(Cause::ApiOutage) {
+                if state.is_moved(pod) && history.unrelated != Some(Cause::ApiOutage) {
                     state.add_exit(&mut history, pod, now);
                 }
             }
