@@ -373,7 +373,7 @@ pub enum Event {
     /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
     ClusterChecked(Box<Checked>),
     /// Progress after the canaries. `phase` is `moving` (kup will evict `pods`), `started`, `waiting`, `passed` or `failed`
-    /// (with a `failure`).
+    /// (with a `failure`). `message` describes it.
     /// `{"type":"canary_soak","scope":"workers/each","phase":"started","message":"soaking for 30m"}`
     CanarySoak(Box<crate::soak::Report>),
     /// kup sent a `command` that may change a host, or an API write. `RUN` is a placeholder for the run ID. `port` is
