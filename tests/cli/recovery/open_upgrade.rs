@@ -177,7 +177,7 @@ fn a_run_does_not_deny_an_outage_that_it_has_not_caused() {
                  workload = [{ name = \"huge\", cpu = \"100\" }]\n";
     let ran =
         Kup::new().with("c.toml", shape).run(&format!("{UPGRADE} --sim c.toml --fault F23@w1")).exits(3);
-    let ran = ran.says("Replicas are unavailable: default/huge (0 of 1 ready).");
+    let ran = ran.says("Not counted as regressions: default/huge (already degraded before the run).");
     assert!(!ran.stderr.contains("All workloads are fully available"), "{}", ran.stderr);
 }
 
