@@ -271,7 +271,7 @@ pub struct Notes {
     pub traffic: BTreeMap<String, Traffic>,
     /// The workloads that have had an incident.
     pub history: BTreeMap<String, History>,
-    /// What the run has changed.
+    /// The changes that the run has made.
     pub changes: Changes,
 }
 

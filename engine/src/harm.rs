@@ -207,7 +207,7 @@ impl Harm {
         self.history.get(workload)?.unrelated
     }
 
-    /// Returns the workloads with trouble that is no regression. A restart in an API outage counts only if it has ended.
+    /// Returns the workloads with trouble that is not a regression. A restart in an API outage counts only if it has ended.
     pub fn unrelated(&self) -> IndexMap<&str, Cause> {
         let mut all = IndexMap::new();
         for (name, history) in &self.history {

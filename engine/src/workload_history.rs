@@ -1,4 +1,4 @@
-//! What has happened to each workload during a run, and what the run has changed. Together they show whose trouble it is. Both
+//! Records the incidents of each workload during a run, and the changes of the run. Together they show whose trouble it is. Both
 //! follow from the journal, so a resumed run does not take its own damage for an old problem.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub struct History {
     /// The other pods that have crashed after they were Ready.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub crashes: BTreeMap<String, Crashes>,
-    /// Its latest trouble that is no regression.
+    /// Its latest trouble that is not a regression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unrelated: Option<Cause>,
 }
@@ -50,7 +50,7 @@ pub struct Crashes {
     pub exit: String,
 }
 
-/// Why a workload's trouble is no regression.
+/// Why a workload's trouble is not a regression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
@@ -85,7 +85,7 @@ impl Cause {
     }
 }
 
-/// What a run has changed so far.
+/// The changes that a run has made so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Whether the first change has begun.

@@ -36,7 +36,7 @@ pub(crate) struct HarmLine {
     /// When the measurements ended, as RFC 3339. `None` while the run measures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<String>,
-    /// The workloads with trouble that is no regression.
+    /// The workloads with trouble that is not a regression.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     unrelated: IndexMap<String, Cause>,
     /// How often each workload has crashed that was stable before.

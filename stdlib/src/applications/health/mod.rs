@@ -18,7 +18,7 @@ use std::fmt;
 use engine::applications::Count;
 use engine::workload_history::Cause;
 
-/// What kup knows about a workload. A caller leaves out the excuses that it does not grant.
+/// The known facts about a workload. A caller leaves out the excuses that it does not grant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Evidence {
     /// Its size before the run.
