@@ -9,8 +9,18 @@ base=${1:-$(git merge-base HEAD '@{upstream}' 2> /dev/null || echo HEAD)}
 changed=$(git diff --name-only "$base" -- && git ls-files --others --exclude-standard)
 filter=$(tests/select.sh <<< "$changed")
 
-say "linters"
-tests/lint.sh
-say "tests: $filter"
-KUP_TIER=quick "$(nextest)" nextest run --locked --test-threads "$threads" --filterset "$filter"
+# A filter alone would still compile the tests of all crates. With `kup`, cargo picks the usual features.
+packages=(--package kup)
+while read -r package; do
+  packages+=(--package "$package")
+done < <(grep -oE 'package\([a-z-]+' <<< "$filter" | cut -d '(' -f 2)
+
+tests/get-tools.sh conda
+say "linters and tests: $filter"
+nice tests/lint.sh &
+linters=$!
+status=0
+KUP_TIER=quick "$(nextest)" nextest run --locked "${packages[@]}" --test-threads "$threads" --filterset "$filter" || status=$?
+wait "$linters"
+[ "$status" = 0 ] || exit "$status"
 say "done; tests/all.sh runs all other tests"

@@ -16,5 +16,5 @@ libraries() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's
 changed=$(comm -23 <(libraries --package kup --edges normal,build) <(libraries --workspace --edges normal,build,dev))
 [ -z "$changed" ] || { echo "error: the tests add features to these libraries; add them in Cargo.toml too: $changed" >&2; exit 1; }
 
-# Unlike `--release`, the default profile is incremental.
-cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
+# Unlike `--release`, the default profile is incremental. A separate directory lets a build run at the same time.
+cargo clippy --target-dir "${CARGO_TARGET_DIR:-target}/lint" --workspace --all-targets --locked --quiet -- -D warnings

@@ -4,7 +4,7 @@ set -euo pipefail
 
 # The tests of the command whose names begin with one of these patterns.
 commands=(architecture::)
-# The crates whose own tests run, with those of all crates that use them.
+# The crates whose own tests run. Those of their users would take minutes to compile.
 crates=()
 
 while IFS= read -r path; do
@@ -27,7 +27,7 @@ while IFS= read -r path; do
     stdlib/providers/*) crates+=(kup-providers) ;;
     dsl/* | engine/* | operations/* | runtime/* | sim/* | stdlib/*) crates+=("kup-${path%%/*}") ;;
     src/*) crates+=(kup) ;;
-    Cargo.*) crates+=(kup-dsl) ;;
+    Cargo.*) crates+=(kup kup-{dsl,engine,runtime,sim,stdlib,providers,operations}) ;;
   esac
   # The tests of a command or of a subject have the name of its file or folder. They can be in a folder of tests/cli.
   if [[ $path =~ ^(.*/)?src/(.*)\.(rs|kup)$ ]]; then
@@ -41,8 +41,8 @@ done
 units=
 if [ ${#crates[@]} -gt 0 ]; then
   commands+=(cli::upgrade::)
-  users=$(printf 'rdeps(%s)\n' "${crates[@]}" | sort -u | paste -sd '|' -)
+  packages=$(printf 'package(%s)\n' "${crates[@]}" | sort -u | paste -sd '|' -)
   # The rehearsals with many seeds take minutes.
-  units=" | (($users) - binary_id(kup::kup) - test(/^rehearsal::tests::/))"
+  units=" | (($packages) - binary_id(kup::kup) - test(/^rehearsal::tests::/))"
 fi
 echo "(binary_id(kup::kup) & test(/^($(printf '%s\n' "${commands[@]}" | sort -u | paste -sd '|' -))/))$units"

@@ -20,9 +20,10 @@ fn a_page_selects_no_unit_tests() {
 }
 
 #[test]
-fn source_code_selects_the_users_of_its_crate_and_the_tests_with_its_name() {
+fn source_code_selects_its_crate_and_the_tests_with_its_name() {
     let filter = selected("engine/src/scheduler/decide/hooks.rs stdlib/providers/src/eks.rs");
-    for part in ["rdeps(kup-engine)", "rdeps(kup-providers)", r"|cli::(\w+::)?hook\w*::|", "|cli::upgrade::"]
+    for part in
+        ["package(kup-engine)", "package(kup-providers)", r"|cli::(\w+::)?hook\w*::|", "|cli::upgrade::"]
     {
         assert!(filter.contains(part), "{part} is not in {filter}");
     }
