@@ -61,8 +61,8 @@ async fn two_pods_never_run_if_the_application_cannot_have_this() {
 
 #[tokio::test(start_paused = true)]
 async fn the_deployment_is_as_it_was_after_a_kill_at_any_change() {
-    let step = if tier::is_quick() { 4 } else { 1 };
-    for (changes, goes_back) in (1..).step_by(step).flat_map(|changes| [(changes, false), (changes, true)]) {
+    let points = tier::sweep(1..=400, 100);
+    for (changes, goes_back) in points.into_iter().flat_map(|changes| [(changes, false), (changes, true)]) {
         let trial = Trial::prepared(&shape(2, &[SINGLE]), SURGE, |_| ()).await;
         let before = trial.world(deployment);
         let lowest = trial.lowest("web");
@@ -75,6 +75,7 @@ async fn the_deployment_is_as_it_was_after_a_kill_at_any_change() {
         assert_eq!(outcome, if goes_back { Outcome::Compensated } else { Outcome::Done }, "{case}");
         assert_eq!((trial.world(deployment), lowest()), (before, 1), "{case}");
     }
+    panic!("the run makes more changes than the sweep covers");
 }
 
 #[tokio::test(start_paused = true)]
