@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use runtime::failed_read::OrLog;
-use runtime::lock::notes;
+use runtime::lock::{Lock, notes};
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
 
 use crate::Context;
 use crate::record::later_runs::ChangingRun;
+use crate::record::place::{Place, store_of};
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 
@@ -73,7 +74,8 @@ pub fn add_to(cx: &Context, saved: &mut RunRecord) {
     }
 }
 
-/// Tells other machines that an aborted run is no longer open. No other run edits its note, so this needs no lock.
+/// Tells other machines that an aborted run is no longer open, and releases its lock if it was killed. No other run edits its
+/// note, so this needs no lock.
 pub fn close(cx: &Context, saved: &RunRecord) {
     with_cluster(cx, saved, async |ports| {
         let mut closed = BTreeMap::new();
@@ -83,7 +85,13 @@ pub fn close(cx: &Context, saved: &RunRecord) {
                 closed.insert(note.run.clone(), serde_json::to_string(&note).ok());
             }
         }
-        notes::write(&ports, closed).await
+        notes::write(&ports, closed).await?;
+
+        let Some(root) = store_of(&saved.folder) else { return Ok(()) };
+        let owns_run = matches!(saved.place, Place::Owned(_));
+        let released =
+            Lock::release_abandoned(&ports, root, &saved.stored.inventory.cluster, saved.id(), owns_run);
+        released.await.map_err(|error| error.to_string())
     });
 }
 

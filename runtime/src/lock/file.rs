@@ -33,6 +33,14 @@ pub fn holder(root: &Path, cluster: &str) -> Option<Holder> {
     read_holder(&mut file)
 }
 
+/// Returns the owner with which a run took the lock on this host, if it was the last to do so and its process has exited.
+pub(super) fn exited_owner(root: &Path, cluster: &str, run: &str) -> Option<LockOwner> {
+    let mut file = File::open(path(root, cluster)).ok()?;
+    file.try_lock_shared().ok()?;
+    let last = read_holder(&mut file).filter(|last| last.run == run)?;
+    Some(LockOwner { host: last.host, user: last.user })
+}
+
 fn read_holder(file: &mut File) -> Option<Holder> {
     serde_json::from_str(&io::read_to_string(file).ok()?).ok()
 }

@@ -122,6 +122,17 @@ impl Lease {
         Err(LockError::Api("it keeps changing".to_string()))
     }
 
+    /// Frees the lease if its current holder is dead. A holder that takes it in the meantime keeps it.
+    pub(super) async fn free_if(self, is_dead: impl Fn(&str) -> bool) -> Result<(), LockError> {
+        if let Some(seen) = self.read().await?
+            && is_dead(&seen.holder)
+        {
+            let dead = Lease { holder: seen.holder, ..self };
+            dead.update(seen.transitions, "holderIdentity", "").await?;
+        }
+        Ok(())
+    }
+
     /// Waits until the lease of another run has expired, and takes it if it then stays unchanged for its full duration.
     async fn take_if_abandoned(
         &self,

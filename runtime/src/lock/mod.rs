@@ -36,6 +36,13 @@ pub struct LockOwner {
     pub user: String,
 }
 
+impl LockOwner {
+    /// Returns the holder of the lease during a run of this owner.
+    fn holder(&self, run: &str) -> String {
+        format!("{run}@{} ({})", self.host, self.user)
+    }
+}
+
 /// The lock of a cluster. Dropping it releases the file lock, but only [`Lock::release`] releases the lease
 /// before it expires.
 pub struct Lock {
@@ -132,7 +139,7 @@ impl Lock {
             return Ok(Lock { lease: None, from: None, _file: file });
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
-        let holder = |run: &str| format!("{run}@{} ({})", who.host, who.user);
+        let holder = |run: &str| who.holder(run);
         // The file lock was free, so the last run on this host has exited.
         let ended = last.as_deref().map(holder);
         let lease = Lease::new(client.clone(), ports.clock.clone(), holder(run), on_conflict);
@@ -147,6 +154,25 @@ impl Lock {
             Err(e) => return Err(e),
         };
         Ok(Lock { lease: Some(Keeper::start(lease, held)), from, _file: file })
+    }
+
+    /// Releases the lease that a killed run has left. A copy of the run may be active elsewhere, so the lock file must show that
+    /// the holder has exited. With `owns_run`, no other process can write the journal, and the host does not matter.
+    pub async fn release_abandoned(
+        ports: &Ports,
+        state_root: &Path,
+        cluster: &str,
+        run: &str,
+        owns_run: bool,
+    ) -> Result<(), LockError> {
+        let Some(client) = &ports.kube else { return Ok(()) };
+        let exited = file::exited_owner(state_root, cluster, run).map(|owner| owner.holder(run));
+        let is_dead = |holder: &str| {
+            exited.as_deref() == Some(holder) || (owns_run && holder.starts_with(&format!("{run}@")))
+        };
+        Lease::new(client.clone(), ports.clock.clone(), String::new(), OnConflict::Fail)
+            .free_if(is_dead)
+            .await
     }
 
     /// Returns the previous holder of the lease, if it was another run that had not released it.

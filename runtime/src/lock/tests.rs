@@ -375,3 +375,26 @@ async fn a_lock_that_somebody_only_looks_at_or_is_just_giving_back_is_free() {
     assert!(Lock::acquire(&ports, root.path(), "", "two", &who("a")).await.is_ok());
     look.join().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_releases_only_the_lease_of_its_dead_run() {
+    let cluster = Cluster::default();
+    let ports = cluster.ports(0);
+    let [here, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let frees = async |root: &Path, run: &str, owns_run: bool| {
+        Lock::release_abandoned(&ports, root, "u-1", run, owns_run).await.unwrap();
+        cluster.spec()["holderIdentity"] == ""
+    };
+
+    let lock = Lock::acquire(&ports, here.path(), "u-1", "one", &who("a")).await.unwrap();
+    assert!(!frees(here.path(), "one", false).await, "the run is alive");
+    assert!(!frees(copy.path(), "one", false).await, "a copy cannot tell");
+    drop(lock);
+    assert!(!frees(here.path(), "on", true).await, "another run holds it");
+    assert!(frees(here.path(), "one", false).await);
+
+    let elsewhere = ask(&cluster, "one", 0).await.unwrap();
+    assert!(!frees(here.path(), "one", false).await, "another host has taken the run over");
+    drop(elsewhere);
+    assert!(frees(copy.path(), "one", true).await);
+}
