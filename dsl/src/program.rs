@@ -432,6 +432,10 @@ pub struct Each {
     pub policy: Policy,
     /// The steps of one lane.
     pub body: Block,
+    /// How many statements at the start of `body` come from its `before` block.
+    pub before: usize,
+    /// How many statements at the end of `body` come from its `after` block.
+    pub after: usize,
     /// The position of the `each` line in the source.
     pub span: Span,
 }

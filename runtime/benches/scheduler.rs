@@ -397,6 +397,8 @@ fn fleet(workers: usize) -> Program {
         soak: None,
         policy: Policy::default(),
         body: Block(body),
+        before: 0,
+        after: 0,
         span: SPAN,
     };
     program(tasks, vec![stage("workers".into(), vec![], vec![Stmt::Each(Box::new(lanes))])])

@@ -31,7 +31,7 @@ impl Around {
     }
 
     /// Puts these steps around the statements of a scope.
-    fn with(self, stmts: Vec<Stmt>) -> Block {
+    pub(super) fn with(self, stmts: Vec<Stmt>) -> Block {
         if self.is_empty() {
             return Block(stmts);
         }
@@ -44,16 +44,17 @@ impl<'a> Checker<'a> {
     /// Checks the block of a scope, which contains policy and then steps. The steps of its `before` and
     /// `after` blocks become the first and the last steps.
     pub(super) fn scope(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> (Policy, Block) {
-        self.scope_of(frame, block, frame.in_lane)
+        let (policy, around, body) = self.scope_of(frame, block, frame.in_lane);
+        (policy, around.with(body.0))
     }
 
-    /// Checks the block of a scope, as [`Self::scope`] does. `in_lane` is true if its steps are inside the lane of a node.
+    /// Checks the block of a scope, and keeps its `before` and `after` apart. `in_lane` is true inside the lane of a node.
     pub(super) fn scope_of(
         &mut self,
         frame: &mut Frame<'a>,
         block: &'a ast::Block,
         in_lane: bool,
-    ) -> (Policy, Block) {
+    ) -> (Policy, Around, Block) {
         // Collect the policy lines. `after` is kept apart, because it is checked after the steps.
         let mut policies = Vec::new();
         let mut after = Vec::new();
@@ -80,7 +81,7 @@ impl<'a> Checker<'a> {
 
         frame.locals.truncate(outer_locals);
         frame.in_lane = was_in_lane;
-        (policy, around.with(body.0))
+        (policy, around, body)
     }
 
     /// Checks a block that can contain only policy.

@@ -43,7 +43,10 @@ impl<'a> Checker<'a> {
 
         let asks = each.asks.as_ref().and_then(|asked| self.asked(frame, asked));
         let in_lane = frame.in_lane || element == Some(Type::Node);
-        let (policy, body) = self.scope_of(frame, &each.block, in_lane);
+        let (policy, around, body) = self.scope_of(frame, &each.block, in_lane);
+        let [before, after] =
+            [&around.before, &around.after].map(|block| block.as_ref().map_or(0, |block| block.0.len()));
+        let body = around.with(body.0);
 
         // The scope of the variable ends.
         frame.here = outer_here;
@@ -56,7 +59,21 @@ impl<'a> Checker<'a> {
 
         let name = variable.to_string();
         let over = over?;
-        Some(Each { name, slot, over, order, asks, batch, canary, soak, policy, body, span: each.span })
+        Some(Each {
+            name,
+            slot,
+            over,
+            order,
+            asks,
+            batch,
+            canary,
+            soak,
+            policy,
+            body,
+            before,
+            after,
+            span: each.span,
+        })
     }
 
     /// Returns the type of the loop variable. `over` is the type of the set or list.

@@ -9,6 +9,7 @@ mod preparations;
 mod reopened;
 mod repeats;
 mod unplanned;
+mod wrapped_lanes;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -19,6 +20,7 @@ use self::on_change::OnChange;
 use self::order::{Order, Sweep, number};
 use self::reopened::Places;
 pub(crate) use self::unplanned::unplanned_steps;
+pub use self::wrapped_lanes::WrappedLane;
 use super::step::changes_node;
 use super::{Plan, Step, StepId, Work};
 use crate::check::{self, Check};
@@ -62,6 +64,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     }
     expectation.blocks.note_unfinished(&usable);
     let purposes = expectation.purposes();
+    let around_finished_lanes = expectation.find_finished_lanes(&branches, &purposes, &surpassed);
     mark_idle(&mut branches, &expectation, &purposes);
     let in_plan: Vec<bool> = branches.iter().map(InBranch::may_run).collect();
     let blocks = &expectation.blocks;
@@ -88,6 +91,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     mark_unused(&mut branches, blocks, &in_plan, &counts);
 
     // Write the result into the steps.
+    plan.around_finished_lanes = around_finished_lanes;
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
@@ -326,6 +330,8 @@ struct Expectation<'a> {
     previous: Vec<Option<StepId>>,
     /// The steps whose work changes no node this time.
     without_followers: HashSet<usize>,
+    /// The steps whose work reopens no other step.
+    reopen_nothing: Vec<usize>,
 }
 
 impl<'a> Expectation<'a> {
@@ -338,6 +344,7 @@ impl<'a> Expectation<'a> {
             is_done,
             previous,
             without_followers: HashSet::new(),
+            reopen_nothing: Vec::new(),
         }
     }
 
@@ -348,6 +355,7 @@ impl<'a> Expectation<'a> {
         let Some(places) = Places::of(self.plan, self.by_own_probe(counts, true)) else {
             return (wanted, false);
         };
+        let places = places.ignoring(&self.reopen_nothing);
         // A reopened step needs its preparation and has followers, and these can undo more work.
         let mut reopened = Vec::new();
         loop {

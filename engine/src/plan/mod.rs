@@ -61,7 +61,7 @@ pub(crate) use self::build::refuse_missing_facts;
 pub use self::build::{USUAL_ADVICE, build, durations, unmatched_attachments};
 pub use self::digest::{LocalFiles, digest};
 pub(crate) use self::expected_work::unplanned_steps;
-pub use self::expected_work::{ProbeResult, expect_work};
+pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
 pub(crate) use self::pairs::{Pair, Pairs};
 pub use self::placeholders::{fill, fill_line};
@@ -159,6 +159,12 @@ pub struct Plan {
     /// The drains for which the playbook itself writes `emptydir=refuse`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing_drains: BTreeSet<StepId>,
+    /// The `before` and `after` steps of lanes whose work is done. They run, but do not count as a change of their node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub around_finished_lanes: BTreeSet<StepId>,
+    /// The lanes with a `before` or an `after`. They are used while the plan is made, and a stored plan has none.
+    #[serde(skip)]
+    pub wrapped_lanes: Vec<WrappedLane>,
     /// The blocks whose `batch` is a share from the setting with this name, if the setting `failures` applies. A stored plan has none.
     #[serde(skip)]
     pub eaches_with_batch_setting: Vec<ScopeId>,

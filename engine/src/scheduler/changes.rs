@@ -32,7 +32,7 @@ impl Changes {
         // A step that has found work may change its node from now on.
         if let Event::WorkFound { step, before, .. } = event {
             let spares_node = plan.step(*step).only_downloads() || check::is_outside_of_node(before);
-            if !spares_node {
+            if !spares_node && !plan.around_finished_lanes.contains(step) {
                 for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
                     self.first.entry(node.to_string()).or_insert(*step);
                 }

@@ -216,6 +216,8 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         spare: Vec::new(),
         triggers: Vec::new(),
         refusing_drains: Default::default(),
+        around_finished_lanes: Default::default(),
+        wrapped_lanes: Vec::new(),
         eaches_with_batch_setting: Vec::new(),
         reads_host_facts: false,
         notes: vec![],

@@ -135,6 +135,8 @@ pub(crate) fn plan() -> Plan {
         spare: Vec::new(),
         triggers: Vec::new(),
         refusing_drains: Default::default(),
+        around_finished_lanes: Default::default(),
+        wrapped_lanes: Vec::new(),
         eaches_with_batch_setting: Vec::new(),
         reads_host_facts: false,
         notes: vec![],

@@ -80,3 +80,35 @@ fn the_plan_shows_before_and_after_blocks_of_the_playbook_as_stages() {
     let order: Vec<&str> = ran.stdout.lines().filter(|l| ["before", "b", "c", "after"].contains(l)).collect();
     assert_eq!(order, ["before", "b", "c", "after"], "{}", ran.stdout);
 }
+
+/// Runs a lane on a cluster that is already upgraded. Returns the verbs that changed something.
+fn changes_of_lane(before: &str, body: &str) -> Vec<String> {
+    let text = format!(
+        "use std/kubeadm\nplaybook \"p\"\nstage s {{ each node in workers {{\n allow no-undo \"a test\"\n\
+         before {{ {before} }}\n after {{ run command \"echo enable\" on=local }}\n {body}\n}} }}"
+    );
+    let ran = Kup::new().with("p.kup", text).run("run p.kup --sim 1+2@v1.34.2 --yes --json").exits(0);
+    let changes = ran.json().into_iter().filter(|e| e["type"] == "step_done" && e["changed"] == true);
+    changes.map(|e| e["action"].as_str().unwrap().to_string()).collect()
+}
+
+#[test]
+fn before_and_after_run_on_a_finished_node_but_cause_no_drain() {
+    let guarded = "drain\n run command \"touch /a\" unless=\"true\"\n reboot\n wait healthy\n uncordon";
+    for before in ["run command \"echo disable\" on=local", "run command \"echo stop\""] {
+        for body in ["upgrade worker to=v1.34.2", guarded] {
+            assert_eq!(changes_of_lane(before, body), ["run command"; 4], "{before}: {body}");
+        }
+    }
+}
+
+#[test]
+fn a_before_block_that_makes_the_actual_change_still_causes_the_restart() {
+    for (before, body) in [
+        ("run command \"echo configure\" on=local", "drain\n restart kubelet\n wait healthy\n uncordon"),
+        ("ensure line \"/etc/proxy.env\" \"A=1\"", "upgrade worker to=v1.34.2"),
+    ] {
+        let changes = changes_of_lane(before, body);
+        assert!(changes.contains(&"restart kubelet".to_string()), "{before}: {changes:?}");
+    }
+}

@@ -14,7 +14,7 @@ use super::policies::Policies;
 use super::pools::OwnPace;
 use super::{Draft, Frame};
 use crate::inventory::Node;
-use crate::plan::{Gate, Lanes, Note, ScopeId, ScopeKind, service};
+use crate::plan::{Gate, Lanes, Note, ScopeId, ScopeKind, WrappedLane, service};
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
@@ -152,13 +152,29 @@ impl<'p> Draft<'p> {
     ) {
         let first = self.plan.steps.len();
         self.attach_before(&mut matches, place);
-        self.block(&each.body, place, frame);
+        self.lane_body(each, place, frame);
         self.attach_after_with(matches, place, None, |draft| {
             // An `each` inside the lane of a node does not end the work on this node.
             if !has_begun {
                 draft.await_recoveries(Some(first), place, frame, each.span);
             }
         });
+    }
+
+    /// Adds the steps that the playbook writes in a lane, and notes which come from its `before` and `after`.
+    fn lane_body(&mut self, each: &'p Each, place: &Place<'p>, frame: &mut Frame) {
+        let (before, rest) = each.body.0.split_at(each.before);
+        let (body, after) = rest.split_at(rest.len() - each.after);
+        let [before, body, after] = [before, body, after].map(|stmts| {
+            let first = self.plan.steps.len();
+            self.statements(stmts, place, frame);
+            first..self.plan.steps.len()
+        });
+
+        let around: Vec<usize> = before.chain(after).collect();
+        if !around.is_empty() {
+            self.plan.wrapped_lanes.push(WrappedLane { around, body });
+        }
     }
 
     /// Adds the scope of a lane to an `each`. Returns the place in it, and the attachments that match it.

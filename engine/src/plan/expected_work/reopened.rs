@@ -52,6 +52,14 @@ impl<'p> Places<'p> {
         Some(Places { plan, read, changed, number: numbers.len() })
     }
 
+    /// Forgets the changes of some steps.
+    pub(super) fn ignoring(mut self, steps: &[usize]) -> Places<'p> {
+        for i in steps {
+            self.changed[*i].clear();
+        }
+        self
+    }
+
     /// Returns the steps without work that an earlier step may reopen. `wanted` says which steps have work.
     pub(super) fn reopened(&self, order: &Order, wanted: &[bool]) -> Vec<StepId> {
         let mut sweep = Sweep::new(self.plan, order, false, self.number);

@@ -286,6 +286,8 @@ pub(crate) fn each(over: Expr, body: Vec<Stmt>) -> Each {
         soak: None,
         policy: Policy::default(),
         body: Block(body),
+        before: 0,
+        after: 0,
         span: span(0),
     }
 }

@@ -239,6 +239,8 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             spare: Vec::new(),
             triggers: Vec::new(),
             refusing_drains: Default::default(),
+            around_finished_lanes: Default::default(),
+            wrapped_lanes: Vec::new(),
             eaches_with_batch_setting: Vec::new(),
             reads_host_facts: false,
             applications: None,
