@@ -64,11 +64,15 @@ fn lock_of(cx: &Context, file: &File<'_>) -> Arc<FileLock> {
 /// Returns the attributes of the file and its new content, or `None` if nothing changes.
 async fn edit(cx: &Context, file: &File<'_>) -> Result<Option<(Option<Attributes>, Vec<u8>)>> {
     let edit = Edit::new(args::optional_text(cx, "text"), args::optional_text(cx, "replaces"))?;
+    let edit = edit.anchored(args::optional_text(cx, "after"), args::optional_text(cx, "before"))?;
     let attributes = file.attributes().await?;
     file::expect_size(file.path, attributes.as_ref().map_or(0, |old| old.size))?;
 
     let old = file.read().await?.unwrap_or_default();
-    let new = edit.apply(&old);
+    let new = edit.apply(&old).map_err(|failure| Failure {
+        message: format!("cannot place the line in {} on {}: {}", file.path, file.host.name, failure.message),
+        ..failure
+    })?;
     Ok(if new == old { None } else { Some((attributes, new)) })
 }
 
@@ -76,34 +80,52 @@ struct Edit<'c> {
     /// `None` removes the matching lines.
     line: Option<&'c str>,
     replaces: Option<Regex>,
+    anchor: Option<Anchor>,
+}
+
+/// The line next to which a new line goes.
+struct Anchor {
+    pattern: Regex,
+    is_after: bool,
+}
+
+impl Anchor {
+    fn side(&self) -> &'static str {
+        if self.is_after { "after" } else { "before" }
+    }
 }
 
 impl<'c> Edit<'c> {
     fn new(line: Option<&'c str>, replaces: Option<&str>) -> Result<Edit<'c>> {
-        let wrong = |text: &str, hint: &str| Failure::last(text).with_hint(hint).for_certain();
         if line.is_some_and(|line| line.contains(['\n', '\r'])) {
             return Err(wrong("the line contains a line break", "use one step per line, or `write file`"));
         }
         if line == Some("") || (line.is_none() && replaces.is_none()) {
             return Err(wrong("the line is empty", "to remove lines, use `none replaces=\"^REGEX\"`"));
         }
-        let Some(pattern) = replaces else { return Ok(Edit { line, replaces: None }) };
-        if pattern.is_empty() {
+        let replaces = replaces.map(|pattern| compile("replaces", pattern)).transpose()?;
+        Ok(Edit { line, replaces, anchor: None })
+    }
+
+    fn anchored(self, after: Option<&str>, before: Option<&str>) -> Result<Edit<'c>> {
+        let (name, pattern) = match (after, before) {
+            (None, None) => return Ok(self),
+            (Some(_), Some(_)) => {
+                return Err(wrong("both `after` and `before` are set", "remove one of them"));
+            }
+            (Some(pattern), None) => ("after", pattern),
+            (None, Some(pattern)) => ("before", pattern),
+        };
+        if self.line.is_none() {
             return Err(wrong(
-                "`replaces` is empty, so it matches every line",
-                "for example, use `replaces=\"^port=\"`",
+                &format!("`{name}` needs a line to insert"),
+                "to remove lines, use only `replaces`",
             ));
         }
-
-        match Regex::new(pattern) {
-            Ok(regex) => Ok(Edit { line, replaces: Some(regex) }),
-            Err(error) => {
-                let error = error.to_string();
-                let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                let text = format!("`{pattern}` is not a valid regular expression: {why}");
-                Err(wrong(&text, "escape special characters with two backslashes: `\\\\(`"))
-            }
-        }
+        Ok(Edit {
+            anchor: Some(Anchor { pattern: compile(name, pattern)?, is_after: after.is_some() }),
+            ..self
+        })
     }
 
     /// The wanted line matches too. Otherwise each run could replace one more line.
@@ -113,25 +135,99 @@ impl<'c> Edit<'c> {
             || self.replaces.as_ref().is_some_and(|regex| regex.is_match(line))
     }
 
-    fn apply(&self, content: &[u8]) -> Vec<u8> {
-        let lines = content.split_inclusive(|byte| *byte == b'\n');
+    fn apply(&self, content: &[u8]) -> Result<Vec<u8>> {
+        let mut lines: Vec<&[u8]> = content.split_inclusive(|byte| *byte == b'\n').collect();
         let Some(wanted) = self.line.map(str::as_bytes) else {
-            return lines.filter(|line| !self.matches(line)).flatten().copied().collect();
+            lines.retain(|line| !self.matches(line));
+            return Ok(lines.concat());
         };
 
-        let mut start = content.len();
-        for line in lines.rev() {
-            start -= line.len();
-            if self.matches(line) {
-                let end = start + without_ending(line).len();
-                return [&content[..start], wanted, &content[end..]].concat();
-            }
-        }
+        let found: Vec<usize> = (0..lines.len()).filter(|at| self.matches(lines[*at])).collect();
+        let position = match &self.anchor {
+            Some(anchor) => position_at(anchor, &lines, found, wanted)?,
+            None => found.last().map_or(Position::Insert(lines.len()), |at| Position::Replace(*at)),
+        };
 
-        let ending = if content.ends_with(b"\r\n") { "\r\n" } else { "\n" };
-        let gap = if content.is_empty() || content.ends_with(b"\n") { "" } else { ending };
-        [content, gap.as_bytes(), wanted, ending.as_bytes()].concat()
+        let (Position::Replace(at) | Position::Insert(at)) = position;
+        let (head, tail) = content.split_at(lines[..at].iter().map(|line| line.len()).sum());
+        if let Position::Replace(_) = position {
+            return Ok([head, wanted, &tail[without_ending(lines[at]).len()..]].concat());
+        }
+        let last = lines.iter().rfind(|line| line.ends_with(b"\n"));
+        let ending = if last.is_some_and(|line| line.ends_with(b"\r\n")) { "\r\n" } else { "\n" };
+        let gap = if head.is_empty() || head.ends_with(b"\n") { "" } else { ending };
+        Ok([head, gap.as_bytes(), wanted, ending.as_bytes(), tail].concat())
     }
+}
+
+/// The index that the wanted line gets.
+#[derive(Clone, Copy)]
+enum Position {
+    Replace(usize),
+    Insert(usize),
+}
+
+/// Finds the position for a line with an anchor. `found` has the lines that it could replace. These need not be next to the
+/// anchor, because several steps can share one.
+fn position_at(anchor: &Anchor, lines: &[&[u8]], mut found: Vec<usize>, wanted: &[u8]) -> Result<Position> {
+    let side = anchor.side();
+    let pattern = anchor.pattern.as_str();
+    let is_anchor = |at: &usize| anchor.pattern.is_match(without_ending(lines[*at])) && !found.contains(at);
+    let anchors: Vec<usize> = (0..lines.len()).filter(is_anchor).collect();
+    let at = match anchors[..] {
+        [at] => at,
+        [] => {
+            let hint = format!("set `{side}` to match one line that the step does not replace");
+            return Err(Failure::last(format!("no line matches `{pattern}`")).with_hint(hint));
+        }
+        [first, second, ..] => return Err(ambiguous(side, first, second)),
+    };
+
+    // Other sections of an INI or TOML file can have the same key.
+    if anchor.is_after && is_section(lines[at]) {
+        let end = (at + 1..lines.len()).find(|next| is_section(lines[*next])).unwrap_or(lines.len());
+        found.retain(|line| (at..end).contains(line));
+    }
+
+    let is_placed = |line: usize| (line > at) == anchor.is_after;
+    let are_equal = found.iter().all(|line| without_ending(lines[*line]) == wanted);
+    match (&found[..], found.iter().find(|line| is_placed(**line))) {
+        ([], _) => Ok(Position::Insert(at + usize::from(anchor.is_after))),
+        ([first, second, ..], _) if !are_equal => Err(ambiguous("replaces", *first, *second)),
+        (_, Some(line)) => Ok(Position::Replace(*line)),
+        ([line, ..], None) => {
+            Err(Failure::last(format!("it is on line {}, which is not {side} line {}", line + 1, at + 1))
+                .with_hint("remove it from the file, or use `write file`"))
+        }
+    }
+}
+
+fn ambiguous(name: &str, first: usize, second: usize) -> Failure {
+    Failure::last(format!("`{name}` matches lines {} and {}", first + 1, second + 1))
+        .with_hint(format!("make `{name}` match only one line, for example with `^` and `$`"))
+}
+
+fn is_section(line: &[u8]) -> bool {
+    let line = line.split(|byte| matches!(byte, b'#' | b';')).next().unwrap_or_default().trim_ascii();
+    line.starts_with(b"[") && line.ends_with(b"]")
+}
+
+/// Compiles the regular expression in the argument `name`.
+fn compile(name: &str, pattern: &str) -> Result<Regex> {
+    if pattern.is_empty() {
+        let text = format!("`{name}` is empty, so it matches every line");
+        return Err(wrong(&text, &format!("for example, use `{name}=\"^port=\"`")));
+    }
+    Regex::new(pattern).map_err(|error| {
+        let error = error.to_string();
+        let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        let text = format!("`{pattern}` is not a valid regular expression: {why}");
+        wrong(&text, "escape special characters with two backslashes: `\\\\(`")
+    })
+}
+
+fn wrong(text: &str, hint: &str) -> Failure {
+    Failure::last(text).with_hint(hint).for_certain()
 }
 
 fn without_ending(line: &[u8]) -> &[u8] {
@@ -155,9 +251,39 @@ mod tests {
             ("", None, Some("a"), ""),
         ] {
             let edit = Edit::new(line, replaces).unwrap();
-            assert_eq!(edit.apply(old.as_bytes()), new.as_bytes(), "{old:?}");
-            assert_eq!(edit.apply(new.as_bytes()), new.as_bytes(), "{old:?} again");
+            assert_eq!(edit.apply(old.as_bytes()).unwrap(), new.as_bytes(), "{old:?}");
+            assert_eq!(edit.apply(new.as_bytes()).unwrap(), new.as_bytes(), "{old:?} again");
         }
+    }
+
+    #[test]
+    fn a_line_goes_next_to_its_anchor_once() {
+        for (old, after, before, new) in [
+            ("x\ny\n", Some("^x$"), None, "x\na=1\ny\n"),
+            ("x\r\ny", None, Some("^x$"), "a=1\r\nx\r\ny"),
+            ("x", Some("."), None, "x\na=1\n"),
+            ("x\nb=1\na=0\n", Some("x"), None, "x\nb=1\na=1\n"),
+            ("[w]\na=0\n[x]\n[y]\na=1\n", Some("x"), None, "[w]\na=0\n[x]\na=1\n[y]\na=1\n"),
+        ] {
+            let edit = Edit::new(Some("a=1"), Some("^a=")).unwrap().anchored(after, before).unwrap();
+            assert_eq!(edit.apply(old.as_bytes()).unwrap(), new.as_bytes(), "{old:?}");
+            assert_eq!(edit.apply(new.as_bytes()).unwrap(), new.as_bytes(), "{old:?} again");
+        }
+    }
+
+    #[test]
+    fn an_unclear_position_is_an_error() {
+        let edit = Edit::new(Some("a=1"), Some("^a=")).unwrap().anchored(Some("x"), None).unwrap();
+        for (old, message) in [
+            ("", "no line matches `x`"),
+            ("x\nxx\n", "`after` matches lines 1 and 2"),
+            ("x\na=1\na=2\n", "`replaces` matches lines 2 and 3"),
+            ("a=1\nx\n", "it is on line 1, which is not after line 2"),
+        ] {
+            assert_eq!(edit.apply(old.as_bytes()).unwrap_err().message, message);
+        }
+        assert!(edit.anchored(Some("x"), Some("y")).is_err());
+        assert!(Edit::new(None, Some("a")).unwrap().anchored(Some("x"), None).is_err());
     }
 
     #[test]
