@@ -61,6 +61,10 @@ impl System {
 
     /// Starts a mirror for the user `ann` with the password `hunter2`.
     fn mirror(&self, signer: &Signer) -> Web {
+        self.mirror_signed_on(signer, "20210101")
+    }
+
+    fn mirror_signed_on(&self, signer: &Signer, day: &str) -> Web {
         let entry = |name| {
             format!("Package: {name}\nVersion: 1.34.2-1.1\nArchitecture: all\nFilename: a.deb\nSize: 1\n\n")
         };
@@ -73,7 +77,9 @@ impl System {
             index.len()
         );
         self.put("/Release", release, 0o644);
-        let release = signer.gpg(&["--output=-", "--clearsign", self.file("/Release").to_str().unwrap()]);
+        let time = format!("--faked-system-time={day}T000000!");
+        let release =
+            signer.gpg(&[&time, "--output=-", "--clearsign", self.file("/Release").to_str().unwrap()]);
         let key = signer.renewed.clone();
         Web::answering(move |request| match request.what.rsplit('/').next() {
             _ if !request.headers.iter().any(|(_, value)| value == "Basic YW5uOmh1bnRlcjI=") => {
@@ -255,6 +261,74 @@ fn an_expired_key_is_replaced_from_a_mirror_whose_login_only_root_can_read() {
         assert_eq!(failure("package repository", "fetch").await, None);
         assert_eq!(failure("check packages", "keep").await, None);
     });
+}
+
+#[test]
+fn the_plan_uses_a_proxy_that_only_root_can_read() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    let firewall = Web::start(|_| (403, "")).host();
+    let proxy = system.mirror(&signer).host();
+    system.put(LIST, system.source(&format!("ann:hunter2@{firewall}")), 0o644);
+    let setting = format!("Acquire::http::Proxy \"http://{proxy}\";\n");
+    system.put("/etc/apt/apt.conf.d/proxy", &setting, 0o640);
+    sim::runtime().block_on(async {
+        begin(&system.step("keep"), "check packages").await.unwrap();
+
+        system.put("/etc/apt/apt.conf.d/proxy", &setting, 0o644);
+        fs::remove_dir_all(system.file("/var/lib/apt/lists")).unwrap();
+        begin(&system.step("keep"), "check packages").await.expect("an image has no package lists");
+    });
+}
+
+#[test]
+fn a_key_without_signed_by_is_renewed_for_gpgv_and_sqv() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    let shared = "/etc/apt/trusted.gpg.d/cloud-init.asc";
+    let server = system.mirror(&signer).host();
+    system.put(LIST, format!("deb http://ann:hunter2@{server}/core:/stable:/v1.33/deb/ /\n"), 0o644);
+    sim::runtime().block_on(async {
+        for verb in ["check packages", "package repository"] {
+            let failure = begin(&system.step("fetch"), verb).await.unwrap_err();
+            assert!(failure.message.contains("found no keyring file"), "{failure:?}");
+        }
+
+        let other_vendor = include_str!("../../stdlib/src/packages/keys/other.asc");
+        system.put(shared, format!("{other_vendor}{}", signer.expired), 0o644);
+        let note = format!("{:?}", begin(&system.step("keep"), "check packages").await);
+        assert!(note.contains("cloud-init.asc expired on 2020-01-31"), "{note}");
+        begin(&system.step("fetch"), "package repository").await.unwrap();
+    });
+    let [keyring, release, signature] =
+        [shared, "/Release", "/sig"].map(|path| system.file(path).display().to_string());
+    assert_eq!(signer.gpg(&["--list-packets", &keyring]).matches(":public key packet:").count(), 3);
+
+    if !tool::has(&["sqv"]) {
+        return;
+    }
+    // One signature is from before the renewal, and one from after the original expiry.
+    for day in ["20200110", "20210101"] {
+        let time = format!("--faked-system-time={day}T000000!");
+        signer.gpg(&[&time, "--yes", "--output", &signature, "--detach-sign", &release]);
+        let output = std::process::Command::new("sqv")
+            .args(["--keyring", &keyring, &signature, &release])
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{day}: {output:?}");
+    }
+}
+
+#[test]
+fn with_sqv_an_expired_key_blocks_only_a_repository_that_was_signed_later() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    system.put("/usr/lib/apt/methods/sqv", "", 0o644);
+    system.put(KEYRING, &signer.expired, 0o644);
+    for (day, passes) in [("20200120", true), ("20210101", false)] {
+        let server = system.mirror_signed_on(&signer, day).host();
+        system.put(LIST, system.source(&format!("ann:hunter2@{server}")), 0o600);
+        let result = sim::runtime().block_on(async { begin(&system.step("keep"), "check packages").await });
+        assert_eq!(result.is_ok(), passes, "{result:?}");
+        assert!(format!("{result:?}").contains("expired on 2020-01-31"), "{result:?}");
+    }
 }
 
 #[test]

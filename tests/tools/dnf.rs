@@ -18,6 +18,7 @@ use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shell
 use super::signer::{self, Signer};
 use super::{begin, context};
 use crate::support::tool;
+use crate::support::web::Web;
 
 /// Adds empty packages to the repository `at` in a folder.
 pub(super) fn build_rpms(folder: &Path, at: &str, packages: &[(&str, &str)]) {
@@ -239,7 +240,11 @@ impl Shell for System {
                 Ok(Output::default())
             }
             ["curl", args @ ..] => {
-                Ok(Output { stdout: self.does("curl", args).trim_end().into(), ..Output::default() })
+                let stdin = self.path("stdin");
+                fs::write(&stdin, &command.stdin).expect("a file");
+                let args: Vec<&str> =
+                    args.iter().map(|arg| if *arg == "-" { stdin.as_str() } else { *arg }).collect();
+                Ok(Output { stdout: self.does("curl", &args).trim_end().into(), ..Output::default() })
             }
             ["stat", options @ .., path] => {
                 let stdout = self.does("stat", &[options, &[self.file(path).as_str()]].concat());
@@ -382,12 +387,12 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         let patch = [packages(&["kubeadm", "kubelet", "kubectl"]), version("v1.34.5")];
         let patch = system.change("install", &patch).await.unwrap();
         assert_eq!(system.locked(), [away, "kubectl-0:1.34.5-1.*", "kubelet-0:1.34.5-1.*"]);
-        let down = [packages(&["kubeadm"]), version("v1.34.4")];
+        let down = [packages(&["kubeadm", "kubectl"]), version("v1.34.4")];
         let refused = system.change("install", &down).await.unwrap_err();
-        assert_eq!(refused, "d1 has packages newer than v1.34.4");
+        assert_eq!(refused, "d1 has packages (kubeadm, kubectl) newer than v1.34.4");
         let down = [&down[..], &[("down", Value::Word("allow".into()))]].concat();
         system.change("install", &down).await.unwrap();
-        assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.5", "kubelet 1.34.5"]);
+        assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.4", "kubelet 1.34.5"]);
 
         // The way back needs no repository.
         for minor in ["v1.33", "v1.34"] {
@@ -442,6 +447,64 @@ fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
         fs::remove_file(&key).unwrap();
         system.change("install", &[packages(&["kubeadm"]), version("v1.34.2")]).await.unwrap();
         assert!(system.installed().contains(&"kubeadm 1.34.2".to_string()));
+    });
+}
+
+#[test]
+fn the_next_repository_is_read_with_the_login_and_the_signature_check_of_the_node() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    system.offers("repo", &[("kubelet", "1.34.2")]);
+    let root = system.path("root");
+    system.does("rpm", &["--root", &root, "-i", &system.path("repo/noarch/kubelet-1.34.2-1.noarch.rpm")]);
+    fs::write(system.path("old.asc"), &signer.expired).unwrap();
+    system.does("rpm", &["--root", &root, "--import", &system.path("old.asc")]);
+
+    // The server sends only text, so the index is not compressed.
+    let data = system.path("repo/repodata");
+    let primary = system.does("sh", &["-c", "zcat \"$0\"/*primary.xml.gz", &data]);
+    let mut hash = engine::hash::Sha256::default();
+    hash.update(&primary);
+    let index = format!(
+        "<repomd><data type=\"primary\"><checksum type=\"sha256\">{}</checksum><location href=\"repodata/primary.xml\"/></data></repomd>",
+        hash.hex()
+    );
+    for (name, text) in
+        [("primary.xml", &primary), ("repomd.xml", &index), ("repomd.xml.key", &signer.renewed)]
+    {
+        fs::write(format!("{data}/{name}"), text).unwrap();
+    }
+    signer.gpg(&["--armor", "--detach-sign", &format!("{data}/repomd.xml")]);
+    let mirror = Web::answering(move |request| {
+        let name = request.what.rsplit('/').next().unwrap();
+        if !request.headers.iter().any(|(_, value)| value == "Basic YW5uOmh1bnRlcjI=") {
+            return (401, String::new());
+        }
+        let forgery = if request.what.contains("v1.35") && name == "repomd.xml" { " " } else { "" };
+        fs::read_to_string(format!("{data}/{name}"))
+            .map_or((404, String::new()), |text| (200, text + forgery))
+    });
+
+    let url = format!("http://{}/core:/stable:/v1.33/rpm/", mirror.host());
+    let file = format!(
+        "[k8s]\nname=k\nbaseurl={url}\ngpgkey={url}repodata/repomd.xml.key\nrepo_gpgcheck=1\nusername=ann\npassword=hunter2\n\
+         skip_if_unavailable=False\nexclude=kubelet\n"
+    );
+    let repository = system.path("repos/kubernetes.repo");
+    let keys = || system.does("rpm", &["--root", &root, "-q", "gpg-pubkey", "--qf", "%{DESCRIPTION}"]);
+    let old_keys = keys();
+    sim::runtime().block_on(async {
+        fs::write(&repository, &file).unwrap();
+        system.change("package repository", &[minor("v1.34")]).await.unwrap();
+
+        fs::write(&repository, &file).unwrap();
+        let fetch = ("key", Value::Word("fetch".into()));
+        system.change("check packages", &[version("v1.34.2"), fetch.clone()]).await.unwrap();
+        let forged = system.change("check packages", &[version("v1.35.0")]).await.unwrap_err();
+        assert!(forged.contains("cannot read the package repository"), "{forged}");
+        assert_eq!(keys(), old_keys);
+
+        system.change("package repository", &[minor("v1.34"), fetch]).await.unwrap();
+        assert_ne!(keys(), old_keys);
     });
 }
 

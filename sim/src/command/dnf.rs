@@ -184,11 +184,6 @@ impl Dnf<'_> {
         self.process.on(|node| Repository::of(PackageManager::Dnf, &node.files))
     }
 
-    /// Returns the URL of an additional repository for this call only.
-    fn additional(&self) -> Option<&str> {
-        Some(self.args.value(&["--repofrompath"])?.split_once(',')?.1)
-    }
-
     /// Returns whether packages that the repository's file excludes can be installed.
     fn ignores_excludes(&self) -> bool {
         let ids =
@@ -200,24 +195,19 @@ impl Dnf<'_> {
     /// Reads the index of the configured repository, or of another one for this call only.
     fn refresh(&self) -> Result<Vec<Release>, Output> {
         let moved = self.args.values(&["--setopt"]).filter_map(|value| value.split_once(".baseurl=")).last();
-        let other = self.additional().or(moved.map(|(_, url)| url));
+        let other = moved.map(|(_, url)| url);
         let repository = other.map_or_else(|| self.configured(), Repository::at);
         let Some(repository) = repository else { return Ok(Vec::new()) };
         let releases = repository.releases();
         let Repository { url, minor, .. } = repository;
         let is_missing = !self.process.on(|node| mirror::has(node, minor));
         if let Some(status) = self.refusal.or(is_missing.then_some(404)) {
-            return Err(no_metadata(self.id(), status, &url));
+            return Err(no_metadata("kubernetes", status, &url));
         }
         if other.is_none() {
             self.process.on(|node| node.packages.index = Some(minor));
         }
         Ok(releases)
-    }
-
-    /// Returns the ID of the repository in messages.
-    fn id(&self) -> &str {
-        if self.additional().is_some() { "kup" } else { "kubernetes" }
     }
 
     async fn make_cache(&self) -> ToolResult {
@@ -238,8 +228,8 @@ impl Dnf<'_> {
             let package = format!("{name}.x86_64");
             let line = |release: Release, from: &str| format!("{package:<24} {:<24} {from}\n", release.rpm());
             installed.extend(self.process.on(|n| n.packages.version(name)).map(|r| line(r, "@kubernetes")));
-            if (self.ignores_excludes() || self.additional().is_some()) && NAMES.contains(name) {
-                available.extend(offered.iter().rev().map(|release| line(*release, self.id())));
+            if self.ignores_excludes() && NAMES.contains(name) {
+                available.extend(offered.iter().rev().map(|release| line(*release, "kubernetes")));
             }
             available.extend(
                 containerd::offered(name, &offered)

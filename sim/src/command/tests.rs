@@ -179,7 +179,7 @@ fn dnf_excludes_lists_and_goes_both_ways() {
             s.succeeds("d1", "rpm -q --qf '%{NAME} %{VERSION}-%{RELEASE}\\n' kubeadm kubelet").await,
             "kubeadm 1.33.13-150500.1.1\nkubelet 1.33.13-150500.1.1\n"
         );
-        let list = s.succeeds("d1", "dnf -q list --showduplicates kubeadm --disableexcludes=all '--disablerepo=*' --repofrompath=kup,http://pkgs.k8s.io/core:/stable:/v1.34/rpm/ --enablerepo=kup").await;
+        let list = s.succeeds("d1", "dnf -q list --showduplicates kubeadm --disableexcludes=all '--disablerepo=*' --setopt=kubernetes.baseurl=http://pkgs.k8s.io/core:/stable:/v1.34/rpm/ --enablerepo=kubernetes").await;
         assert!(
             list.contains("Available Packages\nkubeadm.x86_64") && list.contains("1.34.4-150500.1.1"),
             "{list}"

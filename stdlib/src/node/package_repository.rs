@@ -36,8 +36,13 @@ impl Action for PackageRepository {
             return Ok(done(format!("{} points to a release older than {minor}", file.path)));
         }
 
-        let stale =
-            fetches(cx) && TrustedKey::find(&packages, &file).await?.is_some_and(|key| key.is_old(cx));
+        let mut stale = false;
+        if fetches(cx)
+            && let Some(key) = TrustedKey::find(&packages, &file).await?
+        {
+            key.expect_renewable(cx)?;
+            stale = key.is_old(cx);
+        }
         if file.pointed_at(minor, base) == file && !stale && has(&packages, self.0, minor).await? {
             return Ok(done(format!("{} points to {minor}", file.path)));
         }
@@ -212,11 +217,11 @@ mod tests {
     }
 
     const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
-    const FETCH: &str = "/usr/lib/apt/apt-helper download-file https://pkgs.k8s.io/core:/stable:/v1.34/deb/Release.key /tmp/kup-key-v1.34";
+    const FETCH: &str = "/usr/lib/apt/apt-helper download-file https://pkgs.k8s.io/core:/stable:/v1.34/deb/Release.key /var/lib/apt/lists/partial/kup-key-v1.34";
 
     fn with_key(old: &str, new: &str) -> Fixture {
         let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "").says(FETCH, "");
-        fixture.file(KEYRING, old).file("/tmp/kup-key-v1.34", new)
+        fixture.file(KEYRING, old).file("/var/lib/apt/lists/partial/kup-key-v1.34", new)
     }
 
     fn fetch() -> (&'static str, Value) {
@@ -258,7 +263,7 @@ mod tests {
     async fn takes_the_key_of_the_newest_release_if_an_old_one_serves_an_expired_copy() {
         let fixture = with_key(OVER, OVER)
             .says(&FETCH.replace("v1.34", "v1.37"), "")
-            .file("/tmp/kup-key-v1.37", RENEWED);
+            .file("/var/lib/apt/lists/partial/kup-key-v1.37", RENEWED);
         let mut cx = fixture.step(&[minor(), fetch()]);
         std::sync::Arc::make_mut(&mut cx.inventory).releases.releases = vec!["v1.37.3".parse().unwrap()];
         perform(&VERB, &cx).await.unwrap();

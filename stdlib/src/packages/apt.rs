@@ -125,7 +125,7 @@ impl Tool for Apt {
         let mode = match mode {
             InstallMode::Upgrade => "",
             InstallMode::Downgrade => "--allow-downgrades",
-            InstallMode::DownloadOnly => "--download-only --allow-change-held-packages",
+            InstallMode::DownloadOnly => "--download-only --allow-change-held-packages --allow-downgrades",
             InstallMode::DownloadInstalled => "--download-only --allow-change-held-packages --reinstall",
         };
         let rest = [words_of(mode), packages.options.clone(), Package::join(exact, '=')].concat();
@@ -268,15 +268,41 @@ fn not_fetched(url: &str, output: &Output) -> Failure {
 }
 
 /// Downloads a file with the proxy and the login of apt. Returns its content, or the output of the failed download. `name` is
-/// that of a temporary file. kup asks without sudo first, but usually only root can read a login.
+/// that of a temporary file.
 pub(super) async fn download(host: &Host, url: &str, name: &str) -> Result<Result<Vec<u8>, Output>> {
-    match download_to(host, url, &format!("/tmp/{name}"), false).await? {
-        Err(output) if output.stderr.contains(" 401 ") => {
-            // In /tmp, another user could put a link in the place of the file.
-            download_to(host, url, &format!("/var/lib/apt/lists/partial/{name}"), true).await
-        }
-        result => Ok(result),
+    // Often only root can read these settings. In /tmp, another user could put a link in the place of root's file.
+    match download_to(host, url, &format!("/var/lib/apt/lists/partial/{name}"), true).await {
+        Ok(Ok(content)) => return Ok(Ok(content)),
+        Ok(Err(output)) if is_from_network(&output) => return Ok(Err(output)),
+        Err(failure) if failure.class != Class::Final => return Err(failure),
+        Ok(Err(_)) | Err(_) => {}
     }
+    // A plan also works without sudo, and on an image whose package lists were deleted.
+    download_to(host, url, &format!("/tmp/{name}"), false).await
+}
+
+fn is_from_network(output: &Output) -> bool {
+    output.stderr.contains("Failed to fetch") && !output.stderr.contains("Could not open file")
+}
+
+/// Returns whether apt verifies signatures with sqv, as on Debian 13, instead of gpgv.
+pub(super) async fn uses_sqv(host: &Host) -> Result<bool> {
+    Ok(host.run(Command::read(["test", "-e", "/usr/lib/apt/methods/sqv"])).await?.ok())
+}
+
+/// Returns the keyrings for sources without `signed-by`, in the order in which apt reads them.
+pub(super) async fn shared_keyrings(host: &Host) -> Result<Vec<String>> {
+    const FOLDER: &str = "/etc/apt/trusted.gpg.d";
+    let mut paths = Vec::new();
+    if !uses_sqv(host).await? {
+        paths.push("/etc/apt/trusted.gpg".to_string());
+    }
+    let listed =
+        query(host, Command::read(["ls", "-A", FOLDER]), ["No such file", "Permission denied"]).await?;
+    for name in listed.stdout.lines().filter(|name| name.ends_with(".gpg") || name.ends_with(".asc")) {
+        paths.push(format!("{FOLDER}/{name}"));
+    }
+    Ok(paths)
 }
 
 async fn download_to(host: &Host, url: &str, file: &str, root: bool) -> Result<Result<Vec<u8>, Output>> {

@@ -43,12 +43,7 @@ impl Tool for Dnf {
     }
 
     async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
-        let id = id(repository);
-        // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
-        let only = vec![format!("--enablerepo={id}"), format!("--setopt={id}.skip_if_unavailable=False")];
-        packages
-            .change(&format!("{UPDATE} {NO_REPOSITORY}"), &[only, packages.options.clone()].concat())
-            .await
+        packages.change(UPDATE, &[only(repository), packages.options.clone()].concat()).await
     }
 
     async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
@@ -65,33 +60,30 @@ impl Tool for Dnf {
         if is_fresh {
             rest.push("--refresh".to_string());
         }
-        rest.push(lifted(packages.repository().await?.as_ref()));
-
-        // Each user has a separate cache, and `update` refreshes that of root.
-        let command = Command::read([words_of(LIST), rest].concat()).as_root();
-        Ok(listed(&query(packages.host, command, ["Unable to locate package", "No matching"]).await?.stdout))
+        let repository = packages.repository().await?;
+        rest.push(lifted(repository.as_ref()));
+        list(packages.host, [words_of(LIST), rest].concat(), repository.as_ref()).await
     }
 
     async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
-        let other = search.own.and_then(Repository::address).filter(|(_, minor)| *minor != search.minor);
-        let mut argv = [&words_of(LIST), search.names].concat();
-        match search.base.or(other.map(|(base, _)| base)) {
-            Some(base) => {
-                argv.extend(words_of("--setopt=disable_excludes=main --disablerepo=*"));
-                argv.push(format!("--repofrompath=kup,{base}/{}/rpm/", search.minor));
-                // Without the last option, dnf may succeed even if the repository does not answer.
-                argv.extend(words_of("--enablerepo=kup --setopt=kup.skip_if_unavailable=False"));
+        let mut argv = [&words_of(LIST), search.names, &[lifted(search.own)]].concat();
+        match search.own.map(|own| own.pointed_at(search.minor, search.base)) {
+            Some(other) if Some(&other) != search.own => {
+                argv.extend(only(&other));
+                argv.extend(self.options_for(packages.host, &other).await?);
             }
-            None => argv.push(lifted(search.own)),
+            // The download fails in the same way: a mirror replaces the URL of an existing repository.
+            None if search.base.is_some() => drop(Repository::find(packages).await??),
+            Some(_) | None => {}
         }
 
-        let found = list(packages.host, argv.clone()).await?;
+        let found = list(packages.host, argv.clone(), search.own).await?;
         if (search.is_enough)(&found) {
             return Ok(found);
         }
         // dnf keeps an index for 48 hours (dnf.conf(5), metadata_expire), so the release can be newer.
         argv.push("--refresh".to_string());
-        list(packages.host, argv).await
+        list(packages.host, argv, search.own).await
     }
 
     async fn install(
@@ -240,8 +232,26 @@ pub(crate) async fn newer_amazon_release(host: &Host) -> Result<Option<String>> 
     Ok(releases.max_by_key(|release| numbers(release)).map(str::to_string))
 }
 
-async fn list(host: &Host, argv: Vec<String>) -> Result<Vec<Package>> {
-    let output = host.run(Command::read(argv).as_root()).await?;
+/// Returns the options with which dnf reads one repository, and no other.
+fn only(repository: &Repository) -> Vec<String> {
+    let id = id(repository);
+    // With `repo_gpgcheck`, dnf asks for each new URL before it imports the `gpgkey` into its cache. Fedora and Debian set
+    // `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
+    words_of(&format!("{NO_REPOSITORY} --enablerepo={id} --setopt={id}.skip_if_unavailable=False -y"))
+}
+
+async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Result<Vec<Package>> {
+    // Each user has a separate cache, and `update` refreshes that of root.
+    let mut command = Command::read(argv).as_root();
+    let mut output = host.run(command.clone()).await?;
+    // dnf may lack the key for a new URL. A plain `-y` would also accept the keys of other vendors.
+    if let Some(own) = own
+        && output.stderr.contains("GPG signature verification error")
+    {
+        command.argv.extend(only(own));
+        output = host.run(command).await?;
+    }
+
     if output.ok() {
         return Ok(listed(&output.stdout));
     }

@@ -104,14 +104,18 @@ impl Repository {
 
     /// Returns the path of the keyring of an apt source: `signed-by=` in the one-line format, or `Signed-By:` in the deb822 format.
     pub(crate) fn keyring(&self) -> Option<&str> {
-        let ends = |c: char| c.is_whitespace() || matches!(c, ',' | ']');
-        self.used().lines().map(str::trim).filter(|line| !is_comment(line)).find_map(|line| {
-            let rest = match line.split_once("signed-by=") {
-                Some((_, rest)) => rest,
-                None => line.strip_prefix("Signed-By:").map(str::trim)?,
-            };
-            rest.split(ends).next().filter(|path| path.starts_with('/'))
-        })
+        self.setting("signed-by")?.split([' ', '\t', ',']).find(|path| path.starts_with('/'))
+    }
+
+    /// Returns the value of a setting of the enabled entry.
+    pub(super) fn setting(&self, name: &str) -> Option<&str> {
+        let (separators, sign): (&[char], char) = match Form::at(&self.path) {
+            Form::Lines => (&[' ', '\t', '[', ']'], '='),
+            Form::Stanzas => (&['\n'], ':'),
+            Form::Sections => (&['\n'], '='),
+        };
+        let mut settings = self.used().split(separators).filter_map(|part| part.split_once(sign));
+        settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     }
 
     /// Returns the file with the URLs of the enabled entries changed to a minor release, and to a

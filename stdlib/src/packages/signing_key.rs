@@ -74,12 +74,21 @@ impl Keyring {
         self.0.iter().all(|key| other.0.iter().any(|known| known.material == key.material))
     }
 
-    /// Merges two keyrings. For keys that are in both, the version in `self` is kept.
+    /// Merges two keyrings, and keeps each copy of a renewed key. gpgv uses the first copy, so that of `self` comes first. sqv
+    /// needs the one that was valid when the repository was signed.
     pub(crate) fn over(mut self, other: Keyring) -> Keyring {
-        let mine = self.0.clone();
-        let is_mine = |key: &Key| mine.iter().any(|known| known.material == key.material);
-        self.0.extend(other.0.into_iter().filter(|key| !is_mine(key)));
+        for key in other.0 {
+            if !self.0.contains(&key) {
+                self.0.push(key);
+            }
+        }
         self
+    }
+
+    /// Returns the keys with this text in their user ID, if there are any.
+    pub(crate) fn of_owner(mut self, owner: &str) -> Option<Keyring> {
+        self.0.retain(|key| key.packets.windows(owner.len()).any(|part| part == owner.as_bytes()));
+        (!self.0.is_empty()).then_some(self)
     }
 
     /// Encodes the keyring for a file: armored if its name ends with `.asc`, otherwise binary.
@@ -93,6 +102,13 @@ impl Keyring {
             text.as_bytes().chunks(64).filter_map(|line| std::str::from_utf8(line).ok()).collect();
         format!("{BEGIN}\n\n{}\n{END}\n", lines.join("\n")).into_bytes()
     }
+}
+
+/// Returns when a clear-signed file, such as `InRelease`, was signed.
+pub(crate) fn signed_at(text: &str) -> Option<Duration> {
+    let plain = dearmored(&text.replace("PGP SIGNATURE-----", "PGP PUBLIC KEY BLOCK-----"))?;
+    let (SIGNATURE, body, _) = packet(&plain)? else { return None };
+    Some(seconds(signature(body)?.made?))
 }
 
 fn seconds(value: u32) -> Duration {
@@ -156,14 +172,26 @@ fn created(material: &[u8]) -> Option<u32> {
 /// Parses a self-signature. Returns its creation time, and the validity period of the key.
 /// Signatures by other keys contain neither key flags nor a validity period.
 fn self_signature(body: &[u8]) -> Option<(u32, Option<u32>)> {
+    let signature = signature(body).filter(|signature| signature.is_about_key)?;
+    matches!(signature.kind, 0x10..=0x13 | 0x1f)
+        .then_some((signature.made.unwrap_or_default(), signature.lasts))
+}
+
+struct Signature {
+    kind: u8,
+    made: Option<u32>,
+    /// The validity period of the key.
+    lasts: Option<u32>,
+    /// Whether it sets the flags or the validity period of a key.
+    is_about_key: bool,
+}
+
+fn signature(body: &[u8]) -> Option<Signature> {
     let [4, kind, _, _, high, low, ..] = body else { return None };
-    if !matches!(kind, 0x10..=0x13 | 0x1f) {
-        return None;
-    }
     let mut parts = body.get(6..6 + usize::from(u16::from_be_bytes([*high, *low])))?;
-    let mut when = 0;
+    let mut made = None;
     let mut lasts = None;
-    let mut own = false;
+    let mut is_about_key = false;
     while !parts.is_empty() {
         let (skip, length) = match *parts.first()? {
             // Unlike in packet headers, the first bytes from 224 to 254 also start a two-byte length.
@@ -172,17 +200,17 @@ fn self_signature(body: &[u8]) -> Option<(u32, Option<u32>)> {
         };
         let part = parts.get(skip..skip + length)?;
         match part.first()? & 0x7f {
-            CREATED => when = number(part.get(1..)?)?,
+            CREATED => made = number(part.get(1..)?),
             KEY_ENDS => {
-                own = true;
+                is_about_key = true;
                 lasts = Some(number(part.get(1..)?)?).filter(|seconds| *seconds > 0);
             }
-            KEY_FLAGS => own = true,
+            KEY_FLAGS => is_about_key = true,
             _ => {}
         }
         parts = &parts[skip + length..];
     }
-    own.then_some((when, lasts))
+    Some(Signature { kind: *kind, made, lasts, is_about_key })
 }
 
 #[cfg(test)]

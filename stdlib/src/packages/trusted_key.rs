@@ -1,9 +1,9 @@
-//! The signing key that a node trusts for the packages of a project: finds it, and replaces it before it expires. apt has it in a
+//! The signing key that a node trusts for the packages of a project: finds it, and renews it before it expires. apt has it in a
 //! file. dnf and zypper have it in the database of rpm, and dnf does not import a renewed copy (kubernetes/release#3840).
 
 use super::format::Format;
 use super::repository::Repository;
-use super::signing_key::Keyring;
+use super::signing_key::{Keyring, signed_at};
 use super::tool::Conventions;
 use super::{Packages, Project, apt, numbers};
 use crate::host::FOLDER;
@@ -19,15 +19,17 @@ const STRICT_RPM: [u64; 2] = [4, 19];
 pub(crate) struct TrustedKey<'a> {
     host: &'a Host,
     repository: &'a Repository,
-    store: Store<'a>,
+    store: Store,
     /// `None` if the file is missing or cannot be parsed.
     keyring: Option<Keyring>,
     imports_keys: bool,
 }
 
-enum Store<'a> {
+enum Store {
     /// The path of apt's keyring.
-    File(&'a str),
+    File(String),
+    /// apt has the key inside the source, or in no file that kup can find.
+    Source,
     /// rpm has a package `gpg-pubkey-ID` for each key. These are their names and keys.
     Rpm(Vec<(String, Keyring)>),
 }
@@ -40,7 +42,7 @@ struct Download {
 }
 
 impl<'a> TrustedKey<'a> {
-    /// Finds the keys. Returns `None` if the source of apt names no keyring, or if the package manager will import the key itself.
+    /// Finds the keys. Returns `None` if apt trusts the source without a key, or if the package manager will import the key itself.
     pub(crate) async fn find(
         packages: &Packages<'a>,
         repository: &'a Repository,
@@ -48,11 +50,11 @@ impl<'a> TrustedKey<'a> {
         let host = packages.host;
         let Conventions { format, imports_keys, .. } = *packages.tool.conventions();
         let (store, keyring) = match format {
-            Format::Deb => {
-                let Some(path) = repository.keyring() else { return Ok(None) };
-                let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
-                (Store::File(path), bytes.as_deref().and_then(Keyring::read))
-            }
+            Format::Deb => match repository.keyring() {
+                Some(path) => (Store::File(path.to_string()), read(host, path).await?),
+                None if repository.setting("trusted") == Some("yes") => return Ok(None),
+                None => without_path(host, repository).await?,
+            },
             Format::Rpm => {
                 let keys = imported(host, owner(repository)).await?;
                 let last = keys.iter().map(|(_, key)| key.clone()).max_by_key(end_of);
@@ -67,8 +69,9 @@ impl<'a> TrustedKey<'a> {
 
     /// Returns where the node has the keys, for messages.
     pub(crate) fn place(&self) -> &str {
-        match self.store {
+        match &self.store {
             Store::File(path) => path,
+            Store::Source => &self.repository.path,
             Store::Rpm(_) => "the rpm database",
         }
     }
@@ -84,17 +87,56 @@ impl<'a> TrustedKey<'a> {
     }
 
     /// Returns whether the package manager refuses packages after the key has expired.
-    pub(crate) async fn is_enforced(&self) -> Result<bool> {
+    async fn is_enforced(&self) -> Result<bool> {
         match self.store {
-            Store::File(_) => Ok(true),
+            Store::File(_) | Store::Source => Ok(true),
             Store::Rpm(_) => {
                 Ok(numbers(&self.host.ask(Command::read(["rpm", "--version"])).await?)[..] >= STRICT_RPM[..])
             }
         }
     }
 
+    /// Returns whether the package manager is certain to refuse the repository, given that the key has expired.
+    pub(crate) async fn blocks_repository(&self) -> Result<bool> {
+        let (Store::File(_) | Store::Source, Some((base, minor))) = (&self.store, self.repository.address())
+        else {
+            return self.is_enforced().await;
+        };
+        // A mirror can sign with any other key in the shared keyrings.
+        if self.repository.setting("signed-by").is_none() && !base.contains("pkgs.k8s.io") {
+            return Ok(false);
+        }
+        if !apt::uses_sqv(self.host).await? {
+            return Ok(true);
+        }
+
+        // sqv accepts a signature from before the expiry.
+        let url = format!("{base}/{minor}/deb/InRelease");
+        let Ok(release) = apt::download(self.host, &url, &format!("kup-release-{minor}")).await? else {
+            return Ok(true);
+        };
+        let signed = signed_at(&String::from_utf8_lossy(&release));
+        Ok(signed.is_none() || signed >= self.ends())
+    }
+
+    /// Fails if `key=fetch` has no file to which it can add a key.
+    pub(crate) fn expect_renewable(&self, cx: &Context) -> Result<()> {
+        if !matches!(self.store, Store::Source) || !self.is_old(cx) {
+            return Ok(());
+        }
+        let path = &self.repository.path;
+        let text =
+            format!("cannot renew the signing key on {}: found no keyring file for {path}", self.host.name);
+        let keyring = format!("/etc/apt/keyrings/{}-apt-keyring.gpg", self.repository.project.id());
+        let hint = format!("set `signed-by` in {path} to a keyring file, such as {keyring}");
+        Err(Failure::last(text).with_hint(hint).for_certain())
+    }
+
     /// Downloads the key of the repository, and lets the node trust it.
     pub(crate) async fn fetch(&self, cx: &Context) -> Result<()> {
+        if matches!(self.store, Store::Source) {
+            return self.expect_renewable(cx);
+        }
         // dnf itself imports the other key of a new repository.
         if self.imports_keys && !self.is_old(cx) {
             return Ok(());
@@ -124,7 +166,10 @@ impl<'a> TrustedKey<'a> {
             && let Some(other) = self.download(base, newest).await.or_log()
             && end_of(&other.keyring) > end_of(&new.keyring)
         {
-            new = other;
+            // sqv needs the copy with which the old repository was signed.
+            let is_copy = new.keyring.is_within(&other.keyring);
+            new =
+                if is_copy { Download { keyring: other.keyring.over(new.keyring), ..other } } else { other };
         }
         let old = self.keyring.clone().unwrap_or_default();
         let is_known = new.keyring.is_within(&old);
@@ -150,15 +195,14 @@ impl<'a> TrustedKey<'a> {
     /// Downloads the key that the repository of a minor release serves.
     async fn download(&self, base: &str, minor: Minor) -> Result<Download> {
         let (url, content) = match self.store {
-            Store::File(_) => {
+            Store::File(_) | Store::Source => {
                 let url = format!("{base}/{minor}/deb/Release.key");
                 let content = apt::download(self.host, &url, &format!("kup-key-{minor}")).await?;
                 (url, content.map_err(|output| failure::classify("apt-helper download-file", &output)))
             }
             Store::Rpm(_) => {
                 let url = format!("{base}/{minor}/rpm/repodata/repomd.xml.key");
-                let output =
-                    self.host.run(Command::read(["curl", "-fsSL", "--max-time", "60", &url])).await?;
+                let output = self.host.run(curl(self.repository, &url)).await?;
                 // A shell can drop the last line end, and rpm needs it.
                 (url, failure::expect("curl", output).map(|output| (output.stdout + "\n").into_bytes()))
             }
@@ -171,12 +215,13 @@ impl<'a> TrustedKey<'a> {
         Ok(Download { url, content, keyring })
     }
 
-    /// Stores a key instead of its older copies. Other keys stay.
+    /// Stores a key. apt also keeps its older copies, but rpm has room for only one.
     async fn trust(&self, new: Download) -> Result<()> {
         let host = self.host;
         match &self.store {
+            Store::Source => Ok(()),
             Store::File(path) => {
-                let bytes = new.keyring.over(self.keyring.clone().unwrap_or_default()).for_file(path);
+                let bytes = new.keyring.over(read(host, path).await?.unwrap_or_default()).for_file(path);
                 host.shell.write(path, &bytes, 0o644).await.map_err(|error| failure::shell(&error))
             }
             Store::Rpm(keys) => {
@@ -194,8 +239,54 @@ impl<'a> TrustedKey<'a> {
     }
 }
 
-/// Returns the name in the key of a repository, because rpm does not record which repository a key is from. The packages of CRI-O
-/// had the key of Kubernetes while they were on pkgs.k8s.io.
+async fn read(host: &Host, path: &str) -> Result<Option<Keyring>> {
+    let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
+    Ok(bytes.as_deref().and_then(Keyring::read))
+}
+
+/// Finds the keys of an apt source that names no keyring file.
+async fn without_path(host: &Host, repository: &Repository) -> Result<(Store, Option<Keyring>)> {
+    // The deb822 format can embed the key, with a dot for its empty line.
+    let lines = repository.used().lines().map(|line| if line.trim() == "." { "" } else { line });
+    if let Some(embedded) = Keyring::read(lines.collect::<Vec<_>>().join("\n").as_bytes()) {
+        return Ok((Store::Source, Some(embedded)));
+    }
+
+    for path in apt::shared_keyrings(host).await? {
+        if let Some(keys) = read(host, &path).await?.and_then(|all| all.of_owner(owner(repository))) {
+            return Ok((Store::File(path), Some(keys)));
+        }
+    }
+    Ok((Store::Source, None))
+}
+
+/// Returns the command that downloads a file with the credentials, the proxy and the CA of a `.repo` file. They go through
+/// stdin, because all users can see the arguments of a process.
+fn curl(repository: &Repository, url: &str) -> Command {
+    let mut command = Command::read(["curl", "-fsSL", "--max-time", "60", url]);
+    let setting =
+        |name: &str| repository.setting(name).filter(|value| *value != "_none_").map(str::to_string);
+    let login = |user: &str, password: &str| Some(format!("{}:{}", setting(user)?, setting(password)?));
+    for (option, value) in [
+        ("user", login("username", "password")),
+        ("proxy", setting("proxy")),
+        ("proxy-user", login("proxy_username", "proxy_password")),
+        ("cacert", setting("sslcacert")),
+    ] {
+        if let Some(value) = value {
+            let quoted = value.replace('\\', "\\\\").replace('"', "\\\"");
+            command.stdin.extend(format!("{option} = \"{quoted}\"\n").bytes());
+        }
+    }
+
+    if !command.stdin.is_empty() {
+        command.argv.extend(["--config", "-"].map(String::from));
+    }
+    command
+}
+
+/// Returns the name in the key of a repository, because a shared store does not record which repository a key is from. The packages
+/// of CRI-O had the key of Kubernetes while they were on pkgs.k8s.io.
 fn owner(repository: &Repository) -> &'static str {
     let is_of_crio = repository.project == Project::CriO && !repository.used().contains("/addons");
     if is_of_crio { "isv:cri-o " } else { "isv:kubernetes " }

@@ -150,7 +150,7 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
             Weight::Refuse,
             NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
         ))),
-        (None, Ok(repository)) => key(cx, &packages, repository).await,
+        (None, Ok(repository)) => key(cx, &packages, &repository.pointed_at(version.minor(), base)).await,
         (None, Err(_)) => Ok(None),
     }
 }
@@ -158,11 +158,15 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
 /// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
 async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> Result<Verdict> {
     let Some(key) = TrustedKey::find(packages, repository).await? else { return Ok(None) };
+    if package_repository::fetches(cx) {
+        return key.expect_renewable(cx).map(|()| None);
+    }
+
     let now = cx.ports.clock.wall();
-    let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON && !package_repository::fetches(cx)) else {
+    let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON) else {
         return Ok(None);
     };
-    let weight = if ends <= now && key.is_enforced().await? { Weight::Refuse } else { Weight::Note };
+    let weight = if ends <= now && key.blocks_repository().await? { Weight::Refuse } else { Weight::Note };
     let verb = if ends <= now { "expired" } else { "expires" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));
@@ -219,7 +223,7 @@ mod tests {
 
     const LIST: &str = "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.example/core:/stable:/v1.33/deb/ /\n";
     const MADISON: &str = "apt-cache madison kubeadm kubelet kubectl";
-    const HELPER: &str = "/usr/lib/apt/apt-helper download-file http://pkgs.example/core:/stable:/v1.34/deb/Packages /tmp/kup-packages-v1.34";
+    const HELPER: &str = "/usr/lib/apt/apt-helper download-file http://pkgs.example/core:/stable:/v1.34/deb/Packages /var/lib/apt/lists/partial/kup-packages-v1.34";
 
     fn index() -> String {
         let stanza =
@@ -261,10 +265,10 @@ mod tests {
         Fixture::default()
             .on("n1")
             .file("/etc/apt/sources.list.d/kubernetes.list", LIST)
-            .file("/tmp/kup-packages-v1.34", &index())
+            .file("/var/lib/apt/lists/partial/kup-packages-v1.34", &index())
             .says(MADISON, madison)
             .says(HELPER, "")
-            .says("rm -f /tmp/kup-packages-v1.34", "")
+            .says("rm -f /var/lib/apt/lists/partial/kup-packages-v1.34", "")
     }
 
     #[tokio::test]
@@ -274,7 +278,8 @@ mod tests {
             check(&fixture, PackageManager::Apt, "v1.34.4").await,
             "v1.34.4 packages are available on 1 node"
         );
-        let sent = ["ls -A /etc/apt/sources.list.d", HELPER, "rm -f /tmp/kup-packages-v1.34"];
+        let sent =
+            ["ls -A /etc/apt/sources.list.d", HELPER, "rm -f /var/lib/apt/lists/partial/kup-packages-v1.34"];
         assert_eq!(
             fixture.sent().lines().take(3).collect::<Vec<_>>(),
             sent.map(|line| format!("n1: {line}"))
@@ -285,8 +290,9 @@ mod tests {
     async fn reads_deb822_sources() {
         let stanza = "Types: deb\nURIs: http://pkgs.example/core:/stable:/v1.33/deb/\nSuites: /\n";
         let fixture = Fixture::default().on("n1").file("/etc/apt/sources.list.d/company.sources", stanza);
-        let fixture = fixture.file("/tmp/kup-packages-v1.34", &index()).says(HELPER, "");
-        let fixture = fixture.says("rm -f /tmp/kup-packages-v1.34", "");
+        let fixture =
+            fixture.file("/var/lib/apt/lists/partial/kup-packages-v1.34", &index()).says(HELPER, "");
+        let fixture = fixture.says("rm -f /var/lib/apt/lists/partial/kup-packages-v1.34", "");
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
@@ -328,9 +334,11 @@ mod tests {
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", std::slice::from_ref(&base)).await;
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
         assert_eq!(fixture.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
-        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,http://10.0.0.5/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
+        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=http://10.0.0.5/core:/stable:/v1.34/rpm/";
         let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
-        let fixture = Fixture::default().on("n1").says(line, listed);
+        let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
+        let fixture =
+            Fixture::default().on("n1").file("/etc/yum.repos.d/k.repo", repository).says(line, listed);
         let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
@@ -353,7 +361,7 @@ mod tests {
     #[tokio::test]
     async fn lists_the_repository_of_the_next_minor_with_dnf() {
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
-        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,https://pkgs.example/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
+        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=https://pkgs.example/core:/stable:/v1.34/rpm/";
         let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
         let fixture =
             Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);

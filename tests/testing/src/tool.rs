@@ -47,6 +47,7 @@ const PROGRAMS: &[(&str, &[&str], &str, Known)] = &[
     ("script", &["--version"], "util-linux ", Known::Since("2.30")),
     ("sha256sum", &["/dev/null"], "", Known::All),
     ("skopeo", &["--version"], "version ", Known::Only("1.9")),
+    ("sqv", &["--version"], "sqv ", Known::Only("1.1")),
     ("ssh", &["-V"], "OpenSSH_", Known::Only("9.2")),
     ("sudo", &["-V"], "Sudo version ", Known::Only("1.9")),
     ("timeout", &["--version"], "(GNU coreutils) ", Known::Since("8.31")),

@@ -22,11 +22,12 @@ fn the_newest_self_signature_sets_the_expiry() {
 }
 
 #[test]
-fn a_renewed_key_replaces_the_old_one() {
+fn a_renewed_key_comes_before_the_old_one() {
     assert!(read(RENEWED).is_within(&read(OVER)));
     assert!(!read(OTHER).is_within(&read(OVER)));
     let both = read(RENEWED).over(read(&format!("{OVER}{OTHER}")));
-    assert_eq!(both, read(&format!("{RENEWED}{OTHER}")));
+    assert_eq!(both, read(&format!("{RENEWED}{OVER}{OTHER}")));
+    assert_eq!(read(RENEWED).over(both.clone()), both);
     assert_eq!(both.ends(), None);
 }
 
