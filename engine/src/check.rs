@@ -1,6 +1,7 @@
 //! The answer of a check before a step starts.
 
 use dsl::value::Value;
+use serde::{Deserialize, Serialize};
 
 use crate::problem::Note;
 
@@ -35,8 +36,7 @@ pub fn is_outside_of_node(undo_state: &Value) -> bool {
 
 const PENDING: &str = "pending_change";
 
-/// Returns the undo state of a step whose change an earlier run has made, without finishing the steps that depend on it. The step
-/// counts as changed, but has nothing to do or to undo.
+/// Returns the undo state of a step whose change an unfinished run has made. The step counts as changed, but has nothing to do.
 pub fn pending() -> Value {
     Value::Word(PENDING.into())
 }
@@ -44,6 +44,54 @@ pub fn pending() -> Value {
 /// Returns whether an undo state is that of [`pending`].
 pub fn is_pending(undo_state: &Value) -> bool {
     matches!(undo_state, Value::Word(word) if word == PENDING)
+}
+
+/// A change that a run has made in a lane that has not succeeded.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UnfinishedChange {
+    /// The ID of that run.
+    pub run: String,
+    /// The step's position in that run's plan.
+    pub position: u32,
+    /// The key of the step's call, which names its backup.
+    pub key: String,
+    /// The data that the undo needs; `None` if it was not recorded.
+    pub undo_state: Option<Value>,
+}
+
+const ADOPTED: &str = "adopted_changes";
+
+/// Adds the changes that a step adopts to its undo state, so that the journal keeps them.
+pub fn with_adopted(own: Value, adopted: Vec<UnfinishedChange>) -> Value {
+    let mut changes = Vec::new();
+    for UnfinishedChange { run, position, key, undo_state } in adopted {
+        let mut fields = vec![Value::Word(run), Value::Number(position.into()), Value::Word(key)];
+        fields.extend(undo_state);
+        changes.push(Value::List(fields));
+    }
+    Value::Record([("own".to_string(), own), (ADOPTED.to_string(), Value::List(changes))].into())
+}
+
+/// Reverses [`with_adopted`]. Any other undo state is returned as it is.
+pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
+    let (Some(own), Some(Value::List(changes))) = (state.get("own"), state.get(ADOPTED)) else {
+        return (state.clone(), Vec::new());
+    };
+
+    let mut adopted = Vec::new();
+    for change in changes {
+        if let Value::List(fields) = change
+            && let [Value::Word(run), Value::Number(position), Value::Word(key), rest @ ..] = &fields[..]
+        {
+            adopted.push(UnfinishedChange {
+                run: run.clone(),
+                position: *position as u32,
+                key: key.clone(),
+                undo_state: rest.first().cloned(),
+            });
+        }
+    }
+    (own.clone(), adopted)
 }
 
 /// The end of the work of a step.

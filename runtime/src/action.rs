@@ -260,7 +260,7 @@ pub trait BackgroundWork: Send + Sync {
     async fn is_running(&self, cx: &Context) -> Result<bool, Failure>;
 }
 
-/// A change on which other steps depend, such as a restart.
+/// Identifies the record of a change whose lane has not succeeded yet.
 #[derive(Clone, Copy)]
 pub struct PendingChange<'a> {
     /// The run or the plan that asks.
@@ -274,11 +274,11 @@ pub struct PendingChange<'a> {
 /// Stores pending changes where a later run finds them without the journal.
 #[async_trait]
 pub trait PendingChanges: Send + Sync {
-    /// Returns the ID of the run that has recorded the change, if any.
-    async fn run_of(&self, change: PendingChange<'_>) -> Result<Option<String>, Failure>;
+    /// Returns the record, if it exists.
+    async fn read(&self, change: PendingChange<'_>) -> Result<Option<String>, Failure>;
 
-    /// Records the change for this run.
-    async fn add(&self, change: PendingChange<'_>) -> Result<(), Failure>;
+    /// Creates or replaces the record.
+    async fn write(&self, change: PendingChange<'_>, record: &str) -> Result<(), Failure>;
 
     /// Removes the record, if it exists.
     async fn remove(&self, change: PendingChange<'_>) -> Result<(), Failure>;

@@ -94,11 +94,7 @@ fn a_new_run_makes_up_for_the_restart_of_an_aborted_one() {
         let aborted = run(&restart_after(edit, FAILS), "", 3);
         aborted.kup.run("abort --why typo --yes").exits(0);
 
-        // A rollback neither undoes the edit of another run, nor forgets its restart.
-        let undone = next_run(aborted, &restart_after(edit, FAILS), 3);
-        undone.kup.run("rollback --yes").exits(0);
-
-        let corrected = next_run(undone, &restart_after(edit, ""), 0);
+        let corrected = next_run(aborted, &restart_after(edit, ""), 0);
         assert!(corrected.events.iter().any(|event| event.to_string().contains("by an unfinished run")));
         assert!(changes(&corrected).contains(&"workers/w1/restart-service"), "{edit}");
         assert_eq!(changes(&next_run(corrected, &restart_after(edit, ""), 0)), [""; 0], "{edit}");
@@ -112,6 +108,75 @@ fn an_undone_change_is_not_pending() {
 
     let as_before = restart_after(r#"ensure label "example.com/app" none"#, "");
     assert_eq!(changes(&next_run(undone, &as_before, 0)), [""; 0]);
+}
+
+fn on_w1(steps: &str) -> String {
+    workers(r#"where name == "w1""#, steps)
+}
+
+fn abort(run: Run) -> Run {
+    run.kup.run("abort --why typo --yes").exits(0);
+    run
+}
+
+#[test]
+fn a_new_run_repeats_the_check_that_the_canary_has_failed() {
+    for restart in [r#"restart service "app""#, ""] {
+        let steps =
+            format!("drain; let edit = {FILE}; when edit.changed {{; {restart}; {FAILS}; }}; uncordon");
+        let stages = workers("canary=1", &steps);
+        let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
+        let is_held = |step: &&str| step.starts_with("workers/w1/") && !step.ends_with("uncordon");
+        assert!(changes(&second).iter().all(is_held), "{:?}", changes(&second));
+    }
+}
+
+#[test]
+fn a_rollback_restores_the_state_before_the_aborted_runs() {
+    let file = r#"write file "/etc/app.conf" text="VALUE\n""#;
+    let label = r#"ensure label "example.com/app" "VALUE""#;
+    let lines = r#"ensure line "/etc/app.conf" "VALUE"; ensure line "/etc/app.conf" "more""#;
+    let command = r#"run command "echo x >> /etc/app.conf" keeps="/etc/app.conf""#;
+    let guarded = format!(r#"{command} unless="cat /etc/app.conf | grep x""#);
+    let original = on_w1(&format!("{file}; {label}").replace("VALUE", "old"));
+
+    for (edit, last) in [(label, "two"), (lines, "three"), (command, ""), (guarded.as_str(), "")] {
+        let mut ran = run(&original, "", 0);
+        for value in ["one", "two"] {
+            ran = abort(next_run(ran, &restart_after(&edit.replace("VALUE", value), FAILS), 3));
+        }
+
+        // The correction also changes the keys of the file steps.
+        let corrected =
+            restart_after(&edit.replace("VALUE", last), "").replace("stage workers", "stage fixed");
+        let ran = next_run(ran, &corrected, 0);
+        ran.kup.run("rollback --yes").exits(0);
+        assert_eq!(changes(&next_run(ran, &original, 0)), [""; 0], "{edit}");
+    }
+}
+
+#[test]
+fn a_rollback_keeps_an_edit_between_two_runs() {
+    let aborted = abort(run(&on_w1(&format!("{FILE}; {FAILS}")), "", 3));
+    let edited = next_run(aborted, &on_w1(r#"run command "echo repair > /etc/app.conf""#), 0);
+    let second = next_run(edited, &on_w1(FILE), 0);
+    second.kup.run("rollback --yes").exits(0).prints("was edited");
+    next_run(second, &on_w1(r#"read command "cat /etc/app.conf | grep repair""#), 0);
+}
+
+#[test]
+fn a_rollback_names_the_restart_that_only_the_aborted_run_may_have_reached() {
+    let stages = restart_after(FILE, FAILS);
+    let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
+    second.kup.run("rollback --yes").exits(0).prints("did not reach `restart service");
+}
+
+#[test]
+fn an_adopted_change_is_not_undone_with_a_result_from_after_it() {
+    let steps = r#"let old = read command "echo a"
+                   run command "touch /etc/a" unless="test -e /etc/a" { undo { run command "echo ${old}" } }"#;
+    let second = next_run(abort(run(&on_w1(&format!("{steps}; {FAILS}")), "", 3)), &on_w1(steps), 0);
+    second.kup.run("rollback --yes").prints("does not know the state before it");
 }
 
 struct Playbook(String);

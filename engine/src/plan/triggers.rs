@@ -1,11 +1,11 @@
-//! The changes that trigger other changes through `NAME.changed`, such as an edit and its restart.
+//! The changes that stay pending until their lane has succeeded, and the steps that they trigger through `NAME.changed`.
 
 use dsl::program::{Expr, ExprKind, Read};
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, StepId};
 
-/// A step whose change is pending until other steps have ended.
+/// A step whose change is pending until its lane, and those of the steps that depend on it, have succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trigger {
     /// The step that makes the change.
@@ -14,6 +14,9 @@ pub struct Trigger {
     pub name: String,
     /// The steps that depend on the change, and can change something themselves.
     pub dependents: Vec<StepId>,
+    /// The read-only steps that depend on the change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<StepId>,
 }
 
 impl Plan {

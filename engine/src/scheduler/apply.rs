@@ -341,8 +341,10 @@ impl State {
 
         let record = self.set(step, StepState::Running { phase: Phase::Starting });
         record.undo_round = record.undo_attempt;
-        if record.undo_state.is_none() {
-            record.undo_state = Some(before.clone());
+        if record.undo_state.as_ref().is_none_or(crate::check::is_pending) {
+            let (own, adopted) = crate::check::split_adopted(before);
+            record.undo_state = Some(own);
+            record.adopted = adopted;
             record.minor_before = crate::law::minor(found);
         }
         if record.tries.outages == 0 {

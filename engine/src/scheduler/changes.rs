@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Effect;
 
-use super::{Scheduler, StepState};
+use super::Scheduler;
 use crate::check;
 use crate::claim::{ANY, Name};
 use crate::event::Event;
@@ -101,20 +101,6 @@ impl Scheduler {
         let Some(change) = changes.own.get(node) else { return false };
         let is_new = changes.awaited.get(&step.text).is_none_or(|awaited| awaited < change);
         follows_change_of(step, node) || (follows_change_of(step, ANY) && is_new)
-    }
-
-    /// Returns when the last step that depends on a change has ended. If a person has skipped one, the change stays pending.
-    pub fn settled_at(&self, source: StepId) -> Option<u64> {
-        let mut last = None;
-        for id in self.plan.trigger(source)?.dependents.iter().rev() {
-            let record = self.state.step(*id);
-            let is_needless = record.state == StepState::Skipped && record.skipped_by.is_none();
-            if record.state != StepState::Done && !is_needless {
-                return None;
-            }
-            last = last.max(record.ended_at);
-        }
-        Some(last.unwrap_or_default())
     }
 
     /// Returns whether the run has removed a node from etcd or from the cluster, and it has not joined again.

@@ -7,6 +7,7 @@
 //!                                  +--> operations, which follow from events
 //! ```
 
+mod adoption;
 mod apply;
 mod calls;
 mod changes;
@@ -33,6 +34,7 @@ use crate::inventory::Inventory;
 use crate::law::{self, Guard};
 use crate::plan::{Gate, Pairs, Plan, ScopeId, StepId};
 
+pub use self::adoption::Adopted;
 pub use self::calls::Call;
 use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};

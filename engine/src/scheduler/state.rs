@@ -12,6 +12,7 @@ use super::early_returns::EarlyReturns;
 use super::replays::Replays;
 use super::suspects::Suspects;
 use crate::applications::Notes;
+use crate::check::UnfinishedChange;
 use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::law::OutOfService;
@@ -224,6 +225,8 @@ pub struct StepRecord {
     /// The state before the first change, which an undo needs. From then on the step may have
     /// changed something.
     pub undo_state: Option<Value>,
+    /// The changes of unfinished runs that the step has taken over.
+    pub(super) adopted: Vec<UnfinishedChange>,
     /// The minor version before the first change, if the state that the step has found is a version.
     pub(super) minor_before: Option<u32>,
     /// Whether the step changed something.

@@ -1,5 +1,6 @@
 //! Performs one operation: calls the action, and turns its answer into an input of the scheduler.
 
+mod adopted;
 mod health;
 mod job;
 mod repair;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use dsl::program::Role;
 use dsl::value::{Type, Value};
-use engine::check::{Returned, is_pending};
+use engine::check::{Returned, is_pending, split_adopted};
 use engine::problem::{Awaited, Reason, culprit::LastingProblem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -425,12 +426,13 @@ impl Executor {
 
     /// Starts the work of an attempt. The scheduler continues with `Follow` once its handle is on disk.
     async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, before: Value) {
-        if is_pending(&before) {
+        let (masked, _) = split_adopted(&before);
+        if is_pending(&masked) {
             return self.send(Input::Done(step, attempt, Value::None.into()));
         }
 
-        let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
-        self.record_pending_change(step).await;
+        let Some((job, before)) = self.prepare(step, attempt, calls, masked.clone()) else { return };
+        self.record_pending_change(step, &job.cx.key, masked).await;
         self.announce(step).await;
 
         let has_soaked = self.node_tests.as_ref().is_some_and(|tests| tests.has_soaked(step));

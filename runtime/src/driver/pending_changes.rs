@@ -1,12 +1,15 @@
-//! A run can end between an edit and its restart, and the next run would find nothing to edit. So the cluster records such a
-//! change before it starts, and until the steps that depend on it have ended. A later run counts it as its own change.
+//! A run can end between an edit and its restart or check, and the next run would find nothing to edit. So the cluster records
+//! such a change before it starts, and until its lane has succeeded. A later run adopts it, together with its undo.
+//!
+//! A record is a JSON list with one entry for each unfinished run. kup 0.7.0 wrote only the ID of the first run.
 
 use std::sync::Arc;
 
 use dsl::program::Effect;
-use engine::check;
+use dsl::value::Value;
+use engine::check::{self, UnfinishedChange};
 use engine::event::Event;
-use engine::plan::{Plan, StepId};
+use engine::plan::{Plan, StepId, Undo};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
 use tokio::task::JoinSet;
@@ -17,8 +20,11 @@ use crate::action::{Check, PendingChange, PendingChanges};
 use crate::failed_read::{OrLog, retried};
 use crate::step_warnings::warn_in_step;
 
+/// The largest undo state in the Lease, in bytes. All annotations of an object share 256 KiB.
+const MAX_STATE_IN_LEASE: usize = 4096;
+
 impl Executor {
-    /// Returns the record for a step, if other steps depend on its change.
+    /// Returns the record for a step, if its change can be pending.
     fn pending_change(&self, id: StepId) -> Option<(&dyn PendingChanges, PendingChange<'_>)> {
         let name = &self.plan.trigger(id)?.name;
         let step = self.plan.step(id);
@@ -29,44 +35,98 @@ impl Executor {
         Some((self.actions.pending_changes.as_deref()?, PendingChange { session: &self.session, host, name }))
     }
 
-    /// Gives work to a step that is done, if another run has left its change pending.
-    pub(super) async fn with_pending_change(&self, id: StepId, found: Check) -> Result<Check, Failure> {
-        let (Check::Done(_), Some((records, change))) = (&found, self.pending_change(id)) else {
-            return Ok(found);
-        };
+    /// Reads the entries of a step's record. The scheduler does not retry a user's command, so the read has its own retries.
+    async fn read_pending(&self, id: StepId) -> Result<Vec<UnfinishedChange>, Failure> {
+        let Some((records, change)) = self.pending_change(id) else { return Ok(Vec::new()) };
+        let read = || async move { records.read(change).await };
+        let Some(text) = Box::pin(retried(&self.session.ports, read)).await? else { return Ok(Vec::new()) };
 
-        // The scheduler does not retry a user's command, so the read has its own retries.
-        let read = || async move { records.run_of(change).await };
-        let run = Box::pin(retried(&self.session.ports, read)).await?;
-        if run.is_none_or(|run| run == self.session.run_id) {
+        let mut entries = parse(&text, id, &self.plan.step(id).key);
+        if change.host.is_none() {
+            limit_for_lease(&mut entries);
+        }
+        Ok(entries)
+    }
+
+    async fn write_pending(&self, id: StepId, mut entries: Vec<UnfinishedChange>) -> Result<(), Failure> {
+        let Some((records, change)) = self.pending_change(id) else { return Ok(()) };
+        if entries.is_empty() {
+            return records.remove(change).await;
+        }
+
+        if change.host.is_none() {
+            limit_for_lease(&mut entries);
+        }
+        let text = serde_json::json!(entries).to_string();
+        let text = text.as_str();
+        Box::pin(retried(&self.session.ports, || async move { records.write(change, text).await })).await
+    }
+
+    /// Lets a step adopt the changes that other runs have left pending. It then has work, even if it is done.
+    pub(super) async fn with_pending_change(&self, id: StepId, found: Check) -> Result<Check, Failure> {
+        if self.plan.trigger(id).is_none() {
             return Ok(found);
         }
-        Ok(Check::Needs {
-            current: "changed by an unfinished run".to_string(),
-            desired: "in effect".to_string(),
-            undo_state: check::pending(),
-        })
+
+        let undo = &self.plan.step(id).undo;
+        let has_undo = *undo == Undo::Itself || !undo.steps().is_empty();
+        let mut adopted = match &found {
+            Check::Done(_) => Box::pin(self.read_pending(id)).await?,
+            Check::Needs { .. } if self.session.is_plan() || !has_undo => Vec::new(),
+            // The change may repair the disk or the API, so it must not wait for them.
+            Check::Needs { .. } => Box::pin(self.read_pending(id)).await.unwrap_or_else(|failure| {
+                warn_in_step(format!("a rollback will not cover unfinished runs: {}", failure.message));
+                Vec::new()
+            }),
+        };
+        adopted.retain(|change| change.run != self.session.run_id);
+        if adopted.is_empty() {
+            return Ok(found);
+        }
+
+        let (current, desired, own) = match found {
+            Check::Done(_) => ("changed by an unfinished run".into(), "in effect".into(), check::pending()),
+            Check::Needs { current, desired, undo_state } => (current, desired, undo_state),
+        };
+        Ok(Check::Needs { current, desired, undo_state: check::with_adopted(own, adopted) })
     }
 
     /// Records a change before it starts. A failure only warns, because the change may repair the disk or the API.
-    pub(super) async fn record_pending_change(&self, id: StepId) {
-        let Some((records, change)) = self.pending_change(id) else { return };
+    pub(super) async fn record_pending_change(&self, id: StepId, key: &str, masked_state: Value) {
+        if self.plan.trigger(id).is_none() {
+            return;
+        }
 
-        // The record of an earlier run must outlast a rollback of this one.
-        let record = || async move {
-            if records.run_of(change).await?.is_none() { records.add(change).await } else { Ok(()) }
-        };
-        if let Err(failure) = Box::pin(retried(&self.session.ports, record)).await {
+        let run = self.session.run_id.clone();
+        let own = UnfinishedChange { run, position: id.0, key: key.into(), undo_state: Some(masked_state) };
+        if let Err(failure) = Box::pin(self.add_pending(id, own)).await {
             let cause = failure.message;
             warn_in_step(format!("cannot record this change, so resume this run if it stops: {cause}"));
         }
     }
 
-    /// Removes the record of a change that this run has made and undone.
+    async fn add_pending(&self, id: StepId, own: UnfinishedChange) -> Result<(), Failure> {
+        let mut entries = self.read_pending(id).await?;
+        // Only the first attempt has seen the original state.
+        if entries.iter().any(|entry| entry.run == own.run && entry.key == own.key) {
+            return Ok(());
+        }
+        entries.retain(|entry| entry.run != own.run);
+        entries.push(own);
+        self.write_pending(id, entries).await
+    }
+
+    /// Removes the entry of a change that this run has made and undone.
     pub(super) async fn clear_undone_change(&self, id: StepId) {
-        let Some((records, change)) = self.pending_change(id) else { return };
-        if records.run_of(change).await.or_log().flatten().as_ref() == Some(&self.session.run_id) {
-            records.remove(change).await.or_log();
+        self.forget_change(id, &self.session.run_id).await;
+    }
+
+    /// Removes the entry of one run from a step's record.
+    pub(super) async fn forget_change(&self, id: StepId, run: &str) {
+        let Some(mut entries) = self.read_pending(id).await.or_log() else { return };
+        if entries.iter().any(|entry| entry.run == run) {
+            entries.retain(|entry| entry.run != run);
+            self.write_pending(id, entries).await.or_log();
         }
     }
 
@@ -85,6 +145,34 @@ impl Executor {
 
         retried(&self.session.ports, || async move { records.remove(change).await }).await.or_log();
     }
+}
+
+/// Parses a record. For one of kup 0.7.0, it assumes that the step has kept its key.
+fn parse(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> {
+    let old = || UnfinishedChange { run: text.into(), position: id.0, key: key.into(), undo_state: None };
+    let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
+    for entry in &mut entries {
+        // The ID becomes part of a path.
+        entry.run.retain(|c| c.is_ascii_alphanumeric() || c == '-');
+    }
+    entries
+}
+
+/// Drops the undo states that are large or contain a list. Many controllers can write Leases, and must not be able to choose
+/// the objects that an undo patches or deletes.
+fn limit_for_lease(entries: &mut [UnfinishedChange]) {
+    for entry in entries {
+        entry.undo_state.take_if(|state| {
+            has_list(state) || serde_json::json!(state).to_string().len() > MAX_STATE_IN_LEASE
+        });
+    }
+}
+
+fn has_list(state: &Value) -> bool {
+    if let Value::Record(fields) = state {
+        return fields.values().any(has_list);
+    }
+    matches!(state, Value::List(items) if !items.is_empty())
 }
 
 /// The steps of a run whose change is recorded as pending.
@@ -112,7 +200,7 @@ impl Unsettled {
         }
     }
 
-    /// Starts to remove the records of the changes that have taken effect.
+    /// Starts to remove the records of the changes whose lanes have succeeded.
     pub(super) fn clear(&mut self, scheduler: &Scheduler, executor: &Arc<Executor>, tasks: &mut JoinSet<()>) {
         for source in std::mem::take(&mut self.0) {
             if scheduler.settled_at(source).is_none() {

@@ -15,7 +15,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::action::{Actions, Check, Progress};
 use crate::port::Clock;
 use crate::session::Session;
-use engine::check::is_pending;
+use engine::check::{is_pending, split_adopted};
 use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::{Awaited, Class, Failure, Reason};
@@ -439,10 +439,14 @@ async fn repeat(
         Operation::Probe(step, attempt) => {
             executor.check(executor.step(step, attempt, calls?)?).await.map(drop)
         }
-        Operation::Start { before, .. } if is_pending(&before) => Ok(()),
         Operation::Start { step, attempt, before } => {
-            executor.record_pending_change(step).await;
+            let (before, _) = split_adopted(&before);
+            if is_pending(&before) {
+                return Ok(());
+            }
+
             let job = executor.step(step, attempt, calls?)?;
+            executor.record_pending_change(step, &job.cx.key, before.clone()).await;
             let before = executor.session.secrets.restore_state(before)?;
             let progress = match job.start(&before).await {
                 // With other random times, a connection breaks during another command. A run would check, and try again.

@@ -1,5 +1,5 @@
-//! Stores the changes that await their restart: in a file on the changed host, or else in an annotation of the Lease. Each record
-//! contains the ID of its run. Without a cluster, a local change has no record.
+//! Stores the records of pending changes: in a file on the changed host, or else in an annotation of the Lease. Without a cluster,
+//! a local change has no record.
 
 use runtime::action::{PendingChange, PendingChanges};
 
@@ -7,11 +7,14 @@ use super::lease;
 use crate::host::{FOLDER, hash};
 use crate::verb::*;
 
+/// The prefix of a record's file name.
+pub(crate) const PREFIX: &str = "pending-";
+
 pub(crate) struct Records;
 
 #[async_trait]
 impl PendingChanges for Records {
-    async fn run_of(&self, change: PendingChange<'_>) -> Result<Option<String>> {
+    async fn read(&self, change: PendingChange<'_>) -> Result<Option<String>> {
         let ports = &change.session.ports;
         match (change.host, &ports.kube) {
             (Some(node), _) => Host::on(ports, node).read(&path(change.name)).await,
@@ -20,12 +23,11 @@ impl PendingChanges for Records {
         }
     }
 
-    async fn add(&self, change: PendingChange<'_>) -> Result<()> {
+    async fn write(&self, change: PendingChange<'_>, record: &str) -> Result<()> {
         let ports = &change.session.ports;
-        let run = change.session.run_id.as_str();
         match (change.host, &ports.kube) {
-            (Some(node), _) => Host::on(ports, node).write_private(&path(change.name), run).await,
-            (None, Some(kube)) => lease::annotate(kube, &key(change.name), Some(run)).await,
+            (Some(node), _) => Host::on(ports, node).write_private(&path(change.name), record).await,
+            (None, Some(kube)) => lease::annotate(kube, &key(change.name), Some(record)).await,
             (None, None) => Ok(()),
         }
     }
@@ -41,7 +43,7 @@ impl PendingChanges for Records {
 }
 
 fn path(name: &str) -> String {
-    format!("{FOLDER}/pending-{:.12}", hash::of(name))
+    format!("{FOLDER}/{PREFIX}{:.12}", hash::of(name))
 }
 
 fn key(name: &str) -> String {

@@ -1,21 +1,28 @@
-//! Finds the changes that trigger other changes through `NAME.changed`, such as an edit and its restart.
+//! Finds the changes that a later run can adopt, and the steps that they trigger through `NAME.changed`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::{Kind, Read};
+use dsl::program::{Kind, Read, Role};
+use dsl::value::Value;
 
 use crate::plan::triggers::results;
-use crate::plan::{Plan, Step, StepId, Trigger};
+use crate::plan::{Plan, Step, StepId, Trigger, Undo};
 
 /// Adds the triggers to a plan.
 pub(super) fn pass(plan: &mut Plan) {
     let mut dependents: BTreeMap<StepId, Vec<StepId>> = BTreeMap::new();
     let mut used_values = HashSet::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
+        if is_adoptable(plan, step) {
+            dependents.entry(id).or_default();
+        }
+
         let conditions = plan.whens(step.scope).map(|(_, branch)| &branch.cond);
         for (source, read) in conditions.chain(step.later.values()).flat_map(results) {
             match read {
-                Read::Changed if step.can_change() => dependents.entry(source).or_default().push(id),
+                Read::Changed if step.can_change() || plan.step(source).can_change() => {
+                    dependents.entry(source).or_default().push(id);
+                }
                 Read::Changed => {}
                 Read::Value => _ = used_values.insert(source),
             }
@@ -24,19 +31,42 @@ pub(super) fn pass(plan: &mut Plan) {
         used_values.extend(of_undo.flat_map(results).map(|(source, _)| source));
     }
 
+    let mut triggers = Vec::new();
+    for (source, all) in dependents {
+        let (dependents, checks) = all.into_iter().partition(|id| plan.step(*id).can_change());
+        let name = target(plan.step(source), plan.subject(source));
+        triggers.push(Trigger { source, name, dependents, checks });
+    }
+
+    // kup 0.7.0 numbered only the changes with dependents, and its records must still match.
+    triggers.sort_by_key(|trigger| trigger.dependents.is_empty());
     let mut occurrences: HashMap<String, usize> = HashMap::new();
-    for (source, dependents) in dependents {
-        let target = target(plan.step(source), plan.subject(source));
-        let occurrence = occurrences.entry(target.clone()).or_default();
+    for trigger in &mut triggers {
+        let occurrence = occurrences.entry(trigger.name.clone()).or_default();
         *occurrence += 1;
-        plan.triggers.push(Trigger { source, name: format!("{target} #{occurrence}"), dependents });
+        trigger.name += &format!(" #{occurrence}");
 
         // The limits of a result must not fail a command whose output is unused.
-        let step = &mut plan.steps[source.0 as usize];
-        if step.kind == Kind::Command && !used_values.contains(&source) {
+        let step = &mut plan.steps[trigger.source.0 as usize];
+        let is_read = !trigger.dependents.is_empty() || !trigger.checks.is_empty();
+        if step.kind == Kind::Command && is_read && !used_values.contains(&trigger.source) {
             step.gives = None;
         }
     }
+    triggers.sort_by_key(|trigger| trigger.source);
+    plan.triggers = triggers;
+}
+
+/// Returns whether a step is a user's change to a node that the next run's rollback would miss, because that run finds it done
+/// or backs up the changed files. Unfinished attached blocks are tracked separately.
+fn is_adoptable(plan: &Plan, step: &Step) -> bool {
+    if !step.is_custom() || step.node.is_none() || plan.attached_block(step.scope).is_some() {
+        return false;
+    }
+
+    let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
+    let has_guard = step.text_arg(Role::Guard).is_some();
+    step.undo == Undo::Itself || (!step.undo.steps().is_empty() && (keeps_files || has_guard))
 }
 
 /// Describes what a step changes. Its first argument is the path, the packages, the service or the field.

@@ -95,6 +95,7 @@ impl Executor {
             claimed_drained: _,
             lane_node: _,
             postponed: _,
+            adopted: _,
         } = call;
         Context {
             session: self.session_for(node),

@@ -11,6 +11,7 @@ use engine::plan::{StepId, Undo, UndoStep};
 use engine::problem::Failure;
 use engine::scheduler::{Call, Input, UnfinishedWork};
 
+use super::adopted::restores_kept_files;
 use super::{Calls, Executor, Job, guarded};
 use crate::driver::script_context::ScriptContext;
 
@@ -61,21 +62,40 @@ impl Executor {
             continues();
         }
 
+        let adopted = calls.last().map(|call| call.adopted.clone()).unwrap_or_default();
+        let has_own_change = !is_pending(before);
         match &what.undo {
-            _ if is_pending(before) => Ok(()),
             Undo::Nothing if what.is_wait() => self.repeat_wait(step, attempt, calls).await,
             Undo::Nothing => Ok(()),
+            Undo::OneWay(_) if !has_own_change => Ok(()),
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
             Undo::Itself => {
-                let Job { action, cx } = self.step(step, attempt, calls)?;
-                let before = self.session.secrets.restore_state(before.clone())?;
-                guarded(action.undo(&cx, &before)).await
+                if has_own_change {
+                    let Job { action, cx } = self.step(step, attempt, calls)?;
+                    let before = self.session.secrets.restore_state(before.clone())?;
+                    guarded(action.undo(&cx, &before)).await?;
+                }
+                self.undo_adopted(attempt, &adopted, has_own_change, None).await?;
+                self.release_adopted(&adopted).await;
+                Ok(())
             }
             Undo::Steps(steps) => {
+                // This run has read its results after the change, so they do not describe the old state.
+                if !has_own_change
+                    && steps.iter().any(|undo| !undo.later.is_empty())
+                    && let Some(newest) = adopted.first()
+                {
+                    return self.expect_reverted(attempt, newest).await;
+                }
+
                 for (undo, call) in steps.iter().zip(calls) {
                     continues();
-                    self.run_undo_step(step, attempt, undo, call, steps.len() > 1).await?;
+                    self.run_undo_step(step, attempt, undo, call.clone(), steps.len() > 1).await?;
+                    if restores_kept_files(what, undo) {
+                        self.undo_adopted(attempt, &adopted, has_own_change, Some((undo, &call))).await?;
+                    }
                 }
+                self.release_adopted(&adopted).await;
                 Ok(())
             }
         }

@@ -1,0 +1,125 @@
+//! Undoes the changes that a run has adopted. Each verb receives the unfinished run's ID and key, so it finds that run's backup.
+
+use dsl::program::{Kind, Role};
+use dsl::value::Value;
+use engine::plan::{Step, UndoStep};
+use engine::problem::{Advice, Failure, Remedy};
+use engine::scheduler::{Adopted, Call};
+
+use super::{Executor, Job, guarded};
+use crate::action::Check;
+use crate::driver::script_context::ScriptContext;
+use crate::step_warnings::warn_in_step;
+
+impl Executor {
+    /// Undoes adopted changes, newest first. `restore` is the undo step for the files that a command keeps.
+    pub(super) async fn undo_adopted(
+        &self,
+        attempt: u32,
+        all: &[Adopted],
+        has_own_change: bool,
+        restore: Option<(&UndoStep, &Call)>,
+    ) -> Result<(), Failure> {
+        for (index, adopted) in all.iter().enumerate() {
+            let run = &adopted.change.run;
+            let is_file = restore.is_some() || self.plan.step(adopted.step).kind == Kind::File;
+            let is_overwritten = has_own_change || index > 0;
+
+            // A file's backup describes itself, but other verbs need their recorded state.
+            if !is_file && adopted.change.undo_state.is_none() {
+                if !is_overwritten {
+                    return self.expect_reverted(attempt, adopted).await;
+                }
+                warn_in_step(unknown_state(run));
+                return Ok(());
+            }
+
+            let mut job = self.adopted_job(attempt, adopted, restore)?;
+            if is_overwritten {
+                // Without a backup, a verb compares with this playbook's value, and would report a false conflict.
+                job.cx.again = !is_file;
+                job.cx.repairs_node &= !is_file;
+            }
+            if restore.is_some() && !is_overwritten && matches!(job.check().await?, Check::Done(_)) {
+                // The unfinished run kept no files, unless an earlier attempt has restored them.
+                self.expect_reverted(attempt, adopted).await?;
+            }
+
+            let undone = if restore.is_some() {
+                self.run_to_end(&job, &|_, _| ()).await.map(drop)
+            } else {
+                let state = adopted.change.undo_state.clone().unwrap_or(Value::None);
+                let state = self.session.secrets.restore_state(state)?;
+                guarded(job.action.undo(&job.cx, &state)).await
+            };
+
+            match undone {
+                // Someone edited the file between the runs, and the rollback has just restored that edit.
+                Err(conflict)
+                    if is_overwritten && is_file && conflict.hint.remedies().contains(&Remedy::SKIP) =>
+                {
+                    warn_in_step(format!("the change by run {run} stays: {}", conflict.message));
+                    return Ok(());
+                }
+                undone => undone?,
+            }
+        }
+        Ok(())
+    }
+
+    fn adopted_job(
+        &self,
+        attempt: u32,
+        adopted: &Adopted,
+        restore: Option<(&UndoStep, &Call)>,
+    ) -> Result<Job, Failure> {
+        let mut job = match restore {
+            Some((undo, call)) => self.single(undo, call.clone(), attempt, ScriptContext::default())?,
+            None => self.step(adopted.step, attempt, vec![adopted.call.clone()])?,
+        };
+        job.cx.key = adopted.change.key.clone();
+        job.cx.run_id = adopted.change.run.clone();
+        Ok(job)
+    }
+
+    /// Fails while a change that kup cannot undo is still in place.
+    pub(super) async fn expect_reverted(&self, attempt: u32, adopted: &Adopted) -> Result<(), Failure> {
+        let job = self.step(adopted.step, attempt, vec![adopted.call.clone()])?;
+        if let Check::Needs { .. } = job.check().await? {
+            self.forget_change(adopted.step, &adopted.change.run).await;
+            return Ok(());
+        }
+
+        let run = &adopted.change.run;
+        let failure = Failure::last(unknown_state(run));
+        // The rollback of one node accepts no decision about an undo.
+        if adopted.call.repairs_node {
+            return Err(failure.with_hint("revert the change manually, and roll back again"));
+        }
+        let hint = format!("roll back run {run} and retry this step, or skip it to keep the change");
+        Err(failure.with_hint(Advice::with_remedies(&hint, vec![Remedy::RETRY, Remedy::SKIP])))
+    }
+
+    /// Removes the records of adopted changes after their undo.
+    pub(super) async fn release_adopted(&self, all: &[Adopted]) {
+        for adopted in all {
+            let run = &adopted.change.run;
+            self.forget_change(adopted.step, run).await;
+            if let Some(restart) = adopted.missed_restart {
+                let restart = self.plan.step(restart).short_text();
+                warn_in_step(format!(
+                    "this run did not reach `{restart}`; if run {run} did, repeat it after the rollback"
+                ));
+            }
+        }
+    }
+}
+
+/// Returns whether an undo step restores the files that a command keeps.
+pub(super) fn restores_kept_files(step: &Step, undo: &UndoStep) -> bool {
+    step.arg(Role::KeptFiles).is_some_and(|paths| undo.args.values().next() == Some(paths))
+}
+
+fn unknown_state(run: &str) -> String {
+    format!("the unfinished run {run} changed this, and this run does not know the state before it")
+}
