@@ -44,6 +44,15 @@ impl Run {
         fs::read_to_string(self.path(name)).unwrap_or("missing".to_string())
     }
 
+    fn backups(&self) -> String {
+        format!("/var/tmp/kup-{}.backups", self.id())
+    }
+
+    /// Returns where an undo of the step `edit` has saved a file.
+    fn undone(&self, number: u32, name: &str) -> String {
+        format!("{}/undone/{}-{number}{}", self.backups(), step_hash(), self.path(name))
+    }
+
     fn step(&self, key: &str, keeps: &[&str], texts: &[(&str, &str)]) -> Context {
         let paths = Value::List(keeps.iter().map(|name| Value::Text(self.path(name))).collect());
         let mut args = vec![("on", Value::Node("local".into())), ("keeps", paths.clone()), ("paths", paths)];
@@ -63,11 +72,17 @@ impl Run {
     }
 }
 
+fn step_hash() -> String {
+    let mut hash = Sha256::default();
+    hash.update("edit");
+    hash.hex()[..10].to_string()
+}
+
 impl Drop for Run {
     fn drop(&mut self) {
         for note in fs::read_dir("/var/tmp").unwrap().flatten() {
             if note.file_name().to_string_lossy().starts_with(&format!("kup-{}", self.id())) {
-                fs::remove_file(note.path()).unwrap();
+                fs::remove_file(note.path()).or_else(|_| fs::remove_dir_all(note.path())).unwrap();
             }
         }
     }
@@ -85,7 +100,10 @@ async fn a_later_edit_stops_the_undo_and_a_retry_saves_it() {
     assert_eq!(keeps.map(|name| run.text(name)), ["new\n", "later\n"]);
 
     run.undo(&keeps, true).await.unwrap();
-    assert_eq!(["a", "b", ".b.kup-edited-1"].map(|name| run.text(name)), ["old\n", "old\n", "later\n"]);
+    assert_eq!(
+        ["a", "b", run.undone(1, "b").as_str()].map(|name| run.text(name)),
+        ["old\n", "old\n", "later\n"]
+    );
 }
 
 #[tokio::test]
@@ -167,16 +185,14 @@ async fn parallel_steps_lose_no_line() {
 #[tokio::test]
 async fn files_that_kup_0_6_has_kept_are_restored() {
     let Some(run) = Run::with(&["a", "created", "b.list"]) else { return };
-    let mut hash = Sha256::default();
-    hash.update("edit");
-    let id = format!("{}-{}", run.id(), &hash.hex()[..10]);
+    let id = format!("{}-{}", run.id(), step_hash());
     run.put(&format!(".a.kup-{id}"), "original\n");
     let missing = format!("{}\n{}\n", run.path("created"), run.path("*.list"));
     fs::write(format!("/var/tmp/kup-{id}.kept"), missing).unwrap();
 
     for _ in 0..2 {
         run.undo(&["a", "created", "*.list"], false).await.unwrap();
-        let texts = ["a", ".a.kup-edited-1", "created", "b.list"].map(|name| run.text(name));
+        let texts = ["a", run.undone(1, "a").as_str(), "created", "b.list"].map(|name| run.text(name));
         assert_eq!(texts, ["original\n", "old\n", "missing", "old\n"]);
     }
 }
@@ -188,4 +204,51 @@ async fn an_edit_by_a_command_that_keeps_another_file_is_no_conflict() {
     run.command("more", "echo more | tee a b", &["b"]).await.unwrap();
     run.undo(&["a"], false).await.unwrap();
     assert_eq!(run.text("a"), "old\n");
+}
+
+#[tokio::test]
+async fn an_undo_deletes_nothing_and_no_backup_is_beside_its_file() {
+    let Some(run) = Run::with(&["a"]) else { return };
+    let mode = |path: String| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    for round in [1, 2] {
+        let line = format!("echo {round} | tee a key && chmod 440 key");
+        run.command(&format!("edit/again/{round}"), &line, &["a", "key"]).await.unwrap();
+        assert_eq!(fs::read_dir(run.0.path()).unwrap().count(), 2);
+        run.undo(&["a", "key"], false).await.unwrap();
+    }
+
+    assert_eq!(["a", "key"].map(|name| run.text(name)), ["old\n", "missing"]);
+    for name in ["a", "key"] {
+        assert_eq!([1, 2].map(|round| run.text(&run.undone(round, name))), ["1\n", "2\n"]);
+    }
+    assert_eq!([run.backups(), run.undone(1, "key")].map(mode), [0o700, 0o440]);
+}
+
+#[tokio::test]
+async fn a_backup_directory_that_others_can_read_is_refused() {
+    let Some(run) = Run::with(&["a"]) else { return };
+    fs::create_dir(run.backups()).unwrap();
+    fs::set_permissions(run.backups(), fs::Permissions::from_mode(0o755)).unwrap();
+    let failure = run.command("edit", "echo new > a", &["a"]).await.unwrap_err();
+    assert!(failure.message.contains("other users can access it"), "{failure:?}");
+    assert_eq!(run.text("a"), "old\n");
+}
+
+#[tokio::test]
+async fn files_that_kup_0_7_has_kept_are_restored() {
+    let Some(run) = Run::with(&["a"]) else { return };
+    run.command("edit", "echo new > a", &["a"]).await.unwrap();
+    fs::remove_dir_all(run.backups()).unwrap();
+    assert!(run.undo(&["a"], false).await.unwrap_err().message.contains("is missing"));
+
+    let id = format!("{}-{}", run.id(), step_hash());
+    let path = format!("/var/tmp/kup-{id}.backup");
+    let mut note: serde_json::Value = serde_json::from_str(&run.text(&path)).unwrap();
+    note.as_object_mut().unwrap().retain(|field, _| field != "directory" && field != "is_restored");
+    fs::write(path, note.to_string()).unwrap();
+    run.put(&format!(".a.kup-{id}"), "old\n");
+
+    run.undo(&["a"], false).await.unwrap();
+    assert_eq!(run.text("a"), "old\n");
+    assert_eq!(fs::read_dir(run.0.path()).unwrap().count(), 1);
 }

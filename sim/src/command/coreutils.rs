@@ -99,6 +99,7 @@ fn stat(files: &mut Files, format: &str, paths: &[&str]) -> Output {
         let line = format
             .replace("%s", &if is_folder { 4096 } else { file.content.len() }.to_string())
             .replace("%a", &format!("{:o}", file.mode))
+            .replace("%C", "?")
             .replace("%U", user)
             .replace("%G", group)
             .replace("%u", &id(user))

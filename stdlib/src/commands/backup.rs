@@ -1,15 +1,15 @@
-//! The backup of the files that one step changes, and their restore, which never destroys a later edit.
+//! The backup of the files that one step changes, and their restore, which deletes no file.
 //!
-//! The copies stay beside the originals, because a journal must not contain them. A note on the host has the state of each file
-//! before and after the step. kup writes it after the copies and before the change, and removes it after the restore.
+//! The copies stay on the host, because a journal must not contain them. A note there has the state of each file before and after
+//! the step. kup writes it after the copies and before the change. It outlasts the copies, so an expired backup is reported.
 
 use engine::text::shell_word;
 use serde::Serialize;
 
 use crate::commands::file::{self, File, beside};
 use crate::commands::file_states::{self, GLOB, State, States, differences};
-use crate::commands::host_notes;
 use crate::commands::own_edits::OwnEdits;
+use crate::commands::{backup_directory, host_notes};
 use crate::host::FOLDER;
 use crate::verb::*;
 
@@ -18,7 +18,11 @@ pub(super) struct Backup {
     /// The run and the step, as the names of the copies contain them.
     id: String,
     /// The files, directories and patterns.
-    paths: Vec<String>,
+    pub(super) paths: Vec<String>,
+    /// The directory with the copies. Up to kup 0.7.0, they were beside the originals.
+    directory: Option<String>,
+    #[serde(default)]
+    pub(super) is_restored: bool,
     before: States,
     /// `None` if kup has not seen the step end.
     pub(super) after: Option<States>,
@@ -29,12 +33,21 @@ impl Backup {
     /// Copies the files of a step that is about to start.
     pub(super) async fn create(cx: &Context, host: &Host, id: String, paths: Vec<String>) -> Result<Backup> {
         let before = file_states::read(host, &paths).await?;
-        let backup = Backup { id, paths, before, after: None, has_failed: false };
+        let directory = Some(format!("{}/original/{}", backup_directory::path(cx, host), step_of(&id)));
+        let backup =
+            Backup { id, paths, directory, is_restored: false, before, after: None, has_failed: false };
+
+        if !backup.before.is_empty() {
+            backup_directory::prune(cx, host).await.or_log();
+            backup_directory::create(cx, host, &backup.copies()).await?;
+        } else if !host.is_local() {
+            host.make_folder(FOLDER).await?;
+        }
 
         // A copy gets its name at the end, so none with this name is incomplete.
         for root in backup.roots() {
-            let part = backup.part_of(root);
             let copy = backup.copy_of(root);
+            let part = beside(&copy, "part");
             if backup.before[root].is_directory() {
                 file::change(host, &["rm", "-rf", &part, &copy]).await?;
             }
@@ -42,15 +55,12 @@ impl Backup {
             file::change(host, &["mv", "-f", "-T", &part, &copy]).await?;
         }
 
-        if !host.is_local() {
-            host.make_folder(FOLDER).await?;
-        }
         // Parallel steps on one host can collide here. At worst, an undo asks the user.
         OwnEdits::watch(cx, host, &backup.paths).await.or_log();
         Ok(backup)
     }
 
-    /// Reads the note of a step. There is none before its start, and after its restore.
+    /// Reads the note of a step. There is none before its start.
     pub(super) async fn read(host: &Host, id: &str) -> Result<Option<Backup>> {
         host_notes::read(host, &format!("{id}.backup")).await
     }
@@ -71,7 +81,7 @@ impl Backup {
             let state = file_states::read(host, std::slice::from_ref(&copy)).await?.remove(&copy);
             before.insert(path.clone(), state.ok_or_else(|| lost(host, path, &copy))?);
         }
-        Ok(Backup { id, paths, before, after: None, has_failed: false })
+        Ok(Backup { id, paths, directory: None, is_restored: false, before, after: None, has_failed: false })
     }
 
     /// Writes the note. The step must not change a file before this.
@@ -107,15 +117,19 @@ impl Backup {
 
     /// Returns whether the files still have the changes of a failed attempt.
     pub(super) async fn is_half_done(&self, host: &Host) -> Result<bool> {
-        if !self.has_failed {
+        if !self.has_failed || self.is_restored {
             return Ok(false);
         }
         let now = self.states(host).await?;
         Ok(now != self.before && self.after.as_ref() == Some(&now))
     }
 
-    /// Restores the files, and removes the backup. After a conflict it has changed nothing.
-    pub(super) async fn restore(self, cx: &Context, host: &Host) -> Result<()> {
+    /// Restores the files once. After a conflict it has changed nothing.
+    pub(super) async fn restore(mut self, cx: &Context, host: &Host) -> Result<()> {
+        if self.is_restored {
+            return Ok(());
+        }
+
         let now = self.states(host).await?;
         let own = OwnEdits::read(cx, host).await?;
         let (changed, edited) = self.compare(host, &own, &now);
@@ -123,7 +137,7 @@ impl Backup {
             return Err(self.conflict(cx, host, &edited, &now));
         }
 
-        let copies: Vec<String> = self.roots().into_iter().map(|root| self.copy_of(root)).collect();
+        let copies = self.copies();
         let found = file_states::read(host, &copies).await?;
         for path in &changed {
             if self.before.contains_key(path) && !found.contains_key(&self.copy_of(path)) {
@@ -131,14 +145,20 @@ impl Backup {
             }
         }
 
-        for path in &changed {
+        let mut files = changed.clone();
+        files.retain(|path| now.get(path).is_some_and(|state| !state.is_directory()));
+        let saved = self.save_undone(cx, host, &files).await?;
+        for (path, saved) in files.iter().zip(saved) {
             let is_as_left = self.after.as_ref().is_some_and(|after| after.get(path) == now.get(path));
-            let is_edited = edited.contains(path);
-            let needs_copy = is_edited || (own.uncertain.contains(path) && !is_as_left);
-            if needs_copy && now.get(path).is_some_and(|state| !state.is_directory()) {
-                self.save_edit(host, path).await?;
+            if edited.contains(path) || (own.uncertain.contains(path) && !is_as_left) {
+                let why = if self.after.is_some() { "was edited" } else { "may have been edited" };
+                let name = &host.name;
+                warn_in_step(format!(
+                    "{path} on {name} {why} after this step; that version is saved as {saved}"
+                ));
             }
         }
+
         for path in changed.iter().rev() {
             self.remove_if_new(host, path, now.get(path)).await?;
         }
@@ -146,10 +166,19 @@ impl Backup {
             self.put_back(host, path).await?;
         }
 
-        // The notes go first, so that a missing copy always means a loss.
-        let notes = ["kept", "backup"].map(|ending| host_notes::path(host, &format!("{}.{ending}", self.id)));
-        let mut remove = vec!["rm", "-rf"];
-        remove.extend(notes.iter().chain(&copies).map(String::as_str));
+        if self.directory.is_none() && !host.is_local() {
+            host.make_folder(FOLDER).await?;
+        }
+        self.is_restored = true;
+        self.save(host).await?;
+        if self.directory.is_some() {
+            return Ok(());
+        }
+
+        // Programs such as logrotate would read the copies that older versions left beside the files.
+        let list = host_notes::path(host, &format!("{}.kept", self.id));
+        let mut remove = vec!["rm", "-rf", list.as_str()];
+        remove.extend(copies.iter().map(String::as_str));
         file::change(host, &remove).await
     }
 
@@ -206,7 +235,7 @@ impl Backup {
             let look = format!("compare it with the original: `diff -uN {copy} {file}`");
             (look, format!("cp -aT {copy} {file}"))
         } else {
-            ("the undo would delete it".to_string(), format!("rm {file}"))
+            ("the undo would remove it".to_string(), format!("rm {file}"))
         };
         // The rollback of one node accepts no decision about an undo.
         if cx.repairs_node {
@@ -220,27 +249,31 @@ impl Backup {
         Failure::last(text).with_hint(Advice::with_remedies(&hint, vec![Remedy::SKIP, Remedy::RETRY]))
     }
 
-    async fn save_edit(&self, host: &Host, path: &str) -> Result<()> {
+    /// Saves the files that the restore removes or replaces, and returns their new paths.
+    async fn save_undone(&self, cx: &Context, host: &Host, files: &[String]) -> Result<Vec<String>> {
+        let Some(first) = files.first() else { return Ok(Vec::new()) };
+        let first = File { host: host.clone(), path: first };
+        let prefix = format!("{}/undone/{}", backup_directory::path(cx, host), step_of(&self.id));
         let mut number = 1;
-        let file = File { host: host.clone(), path };
-        let saved = loop {
-            let name = beside(path, &format!("edited-{number}"));
-            if !file.is("-e", &name).await? {
-                break name;
-            }
+        while first.is("-e", &format!("{prefix}-{number}")).await? {
             number += 1;
-        };
-        file::change(host, &["cp", "-a", "-T", path, &saved]).await?;
+        }
 
-        let why = if self.after.is_some() { "was edited" } else { "may have been edited" };
-        warn_in_step(format!(
-            "{path} on {} {why} after this step; that version is saved as {saved}",
-            host.name
-        ));
-        Ok(())
+        let directory = format!("{prefix}-{number}");
+        let saved: Vec<String> = files.iter().map(|path| backup_directory::place(&directory, path)).collect();
+        backup_directory::create(cx, host, &saved).await?;
+        for (path, saved) in files.iter().zip(&saved) {
+            if self.before.contains_key(path) {
+                file::change(host, &["cp", "-a", "-T", path, saved]).await?;
+            } else {
+                // Across file systems, `mv` removes the source only after the copy is complete.
+                file::change(host, &["mv", "-T", path, saved]).await?;
+            }
+        }
+        Ok(saved)
     }
 
-    /// Removes a path that did not exist, or that is in the way of the original.
+    /// Removes a new directory, or a saved file that is in the way of the original directory.
     async fn remove_if_new(&self, host: &Host, path: &str, now: Option<&State>) -> Result<()> {
         let Some(now) = now else { return Ok(()) };
         if self.before.get(path).is_some_and(|old| old.is_directory() == now.is_directory()) {
@@ -249,7 +282,10 @@ impl Backup {
         if now.is_directory() {
             return file::remove_if_empty(host, path).await;
         }
-        file::change(host, &["rm", "-f", path]).await
+        if self.before.contains_key(path) {
+            file::change(host, &["rm", "-f", path]).await?;
+        }
+        Ok(())
     }
 
     async fn put_back(&self, host: &Host, path: &str) -> Result<()> {
@@ -260,9 +296,15 @@ impl Backup {
             return file::change(host, &["chmod", &old.mode, path]).await;
         }
 
-        let part = self.part_of(path);
+        // The backup may be on another file system, and only a rename within one is atomic.
+        let part = beside(path, &format!("{}-part", self.id));
         file::change(host, &["cp", "-a", "-T", &self.copy_of(path), &part]).await?;
-        File { host: host.clone(), path }.put(&part).await
+        file::change(host, &["mv", "-f", "-T", &part, path]).await?;
+        host.relabel_restored(path).await
+    }
+
+    fn copies(&self) -> Vec<String> {
+        self.roots().into_iter().map(|root| self.copy_of(root)).collect()
     }
 
     /// Returns the paths that have their own copy, because they are not inside a copied directory.
@@ -280,13 +322,17 @@ impl Backup {
     }
 
     fn copy_of(&self, path: &str) -> String {
+        if let Some(directory) = &self.directory {
+            return backup_directory::place(directory, path);
+        }
         let root = self.root_of(path);
         format!("{}{}", beside(root, &self.id), &path[root.len()..])
     }
+}
 
-    fn part_of(&self, path: &str) -> String {
-        beside(path, &format!("{}-part", self.id))
-    }
+/// Returns the hash of the step in a backup's ID.
+fn step_of(id: &str) -> &str {
+    id.rsplit('-').next().unwrap_or(id)
 }
 
 fn lost(host: &Host, path: &str, copy: &str) -> Failure {

@@ -114,8 +114,7 @@ pub(super) async fn remove_if_empty(host: &Host, folder: &str) -> Result<()> {
     host.run(Command { root: !host.is_local(), ..Command::change(["rmdir", folder]) }).await.map(drop)
 }
 
-/// Returns the path of another version of a file, in the same directory. Programs that read all files of a directory, such as the
-/// kubelet and cron, ignore names with a leading dot.
+/// Returns the path of a temporary version of a file, in the same directory. The kubelet and cron ignore names with a leading dot.
 pub(super) fn beside(path: &str, version: &str) -> String {
     let (folder, name) = path.rsplit_once('/').unwrap_or_default();
     format!("{folder}/.{name}.kup-{version}")

@@ -85,7 +85,7 @@ impl Action for RestoreKeptFiles {
 /// Finds the backup of a command, whose paths are in an argument.
 async fn find(cx: &Context, host: &Host, id: String, argument: &str) -> Result<Option<Backup>> {
     if let Some(backup) = Backup::read(host, &id).await? {
-        return Ok(Some(backup));
+        return Ok(if backup.is_restored { None } else { Some(backup) });
     }
 
     // kup 0.6.0 listed only the files that did not exist, and expanded no pattern.

@@ -6,6 +6,7 @@ use crate::packages::ensure::EnsurePackages;
 use crate::verb::*;
 
 mod backup;
+mod backup_directory;
 mod ensure_line;
 mod file;
 mod file_states;

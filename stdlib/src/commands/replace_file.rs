@@ -58,7 +58,7 @@ pub(super) async fn replace(
     // If an earlier attempt has replaced the file, its backup has the original.
     let mut earlier = Backup::read(host, &backup_id(cx)).await?;
     if let Some(backup) = &earlier
-        && backup.after != Some(backup.states(host).await?)
+        && (backup.is_restored || backup.after != Some(backup.states(host).await?))
     {
         earlier = None;
     }
@@ -97,13 +97,14 @@ pub(super) async fn replace(
     file.put(&part).await
 }
 
-/// Restores the file that `verb` has replaced, or removes the one that it has created.
+/// Restores the file that `verb` has replaced, or moves away the one that it has created.
 pub(super) async fn undo(verb: &dyn Action, cx: &Context, before: &Value) -> Result<()> {
     let file = File::at(cx, args::text(cx, "path")?)?;
     let host = &file.host;
     let backup = match Backup::read(host, &backup_id(cx)).await? {
-        Some(backup) => Some(backup),
-        None => {
+        // For a change that kup 0.7.0 left pending, the step's key is a guess.
+        Some(backup) if backup.paths == [file.path] => Some(backup),
+        Some(_) | None => {
             let is_written = matches!(if_available(verb.check(cx).await)?, Some(Check::Done(_)));
             without_note(cx, &file, before, is_written).await?
         }

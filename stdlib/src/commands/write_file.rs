@@ -305,6 +305,30 @@ mod tests {
     }
 
     #[test]
+    fn only_old_originals_that_no_run_needs_expire() {
+        on_host(|cluster| async move {
+            let mut cx = step(&cluster, &[("text", text("a"))]);
+            cx.run_id = "20990101-000000-0000".to_string();
+            let host = Host::of(&cx).unwrap();
+            let path =
+                |day: u32, part: &str| format!("/var/lib/kup/backups/200001{day:02}-000000-0000/{part}");
+            for day in 1..=13 {
+                host.make_folder(&path(day, "original")).await.unwrap();
+            }
+            host.make_folder(&path(3, "undone")).await.unwrap();
+            host.write_private("/var/lib/kup/pending-0", "20000102-000000-0000").await.unwrap();
+            host.write(PATH, "old", 0o644).await.unwrap();
+
+            WriteFile.start(&cx, &Value::None).await.unwrap();
+
+            for day in 1..=13 {
+                assert_eq!(host.exists(&path(day, "original")).await.unwrap(), day != 1 && day != 3, "{day}");
+            }
+            assert!(host.exists(&path(3, "undone")).await.unwrap());
+        });
+    }
+
+    #[test]
     fn a_secret_is_only_in_the_file() {
         on_host(|cluster| async move {
             let secret = Value::Secret(dsl::value::Secret::Env("TOKEN".into()));

@@ -13,6 +13,9 @@ fn only_touches_own(command: &str) -> bool {
     let words: Vec<&str> = command.split(' ').collect();
     match words[..] {
         ["mkdir", "-p", "-m", _, path] | ["write", path, "(mode", _] => is_own_path(path),
+        ["mkdir", "-p", "-m", _, FOLDER, ref paths @ ..] => {
+            paths.iter().all(|path| path.starts_with(&format!("{FOLDER}/backups")) && !path.contains("/.."))
+        }
         ["rm", "-f" | "-rf", ref paths @ ..]
         | ["mkdir", "-p", ref paths @ ..]
         | ["touch", ref paths @ ..] => paths.iter().all(|path| is_own_path(path)),

@@ -15,7 +15,7 @@
 mod attachments;
 mod in_api;
 mod lease;
-mod on_host;
+pub(crate) mod on_host;
 pub(crate) mod pending_changes;
 mod release;
 

@@ -57,7 +57,7 @@ async fn ask(host: &Host) -> Result<Vec<Leftover>> {
 }
 
 /// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
-async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
+pub(crate) async fn list<const N: usize>(host: &Host, folders: [&str; N]) -> Result<[Vec<String>; N]> {
     let output = host.run(Command::read(scripts::LIST.argv(&folders)).as_root()).await?;
     failure::expect_answer("listing kup's files", &output)?;
     let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");

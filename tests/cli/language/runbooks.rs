@@ -373,6 +373,6 @@ fn a_rollback_passes_the_edit_of_a_long_command_and_saves_a_copy() {
              run command \"echo b >> /etc/a; {end}\" {{\nlong\nundo {{ run command \"true\" }}\n}}"
         ));
         kup.run("run p.kup --sim c.toml --yes");
-        kup.run("rollback --yes").exits(0).prints("saved as /etc/.a.kup-edited-1");
+        kup.run("rollback --yes").exits(0).prints("saved as /var/lib/kup/backups/");
     }
 }

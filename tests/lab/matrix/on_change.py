@@ -117,7 +117,7 @@ def on_change(trial: Any) -> None:
     retry = next(command for command in status["next"] if command.startswith("kup retry"))
     code = trial.kup(*shlex.split(retry)[1:])
     assert code == 0, f"`kup retry` exits with {code}"
-    assert EDIT in cluster.on(node, "cat /etc/.agent.conf.kup-edited-*"), "the edited file was not saved"
+    assert EDIT in cluster.on(node, "cat /var/lib/kup/backups/*/undone/*/etc/agent.conf"), "the edited file was not saved"
     for worker in cluster.workers:
         expect_config(cluster, worker, OLD if worker == node else NEW)
     trial.expect(trial.old)
