@@ -1,6 +1,9 @@
 //! The kinds of findings that checks report. The user can accept a finding by name: `disk-space@w3`. If a
 //! check has no names for its findings, the user accepts them all by the name of the check: `check-gpus`.
 
+use engine::claim::Name;
+use engine::inventory::{Inventory, Node};
+use engine::plan::Plan;
 use engine::problem::{Advice, Failure, Finding};
 
 /// A kind of finding.
@@ -202,6 +205,26 @@ pub fn blocks_drains(finding: &Finding) -> bool {
 pub fn is_about_budget(finding: &Finding, budget: &str) -> bool {
     let place = if SHARED_BUDGET.is(finding) { budget.split('/').next().unwrap_or_default() } else { budget };
     blocks_drains(finding) && finding.places.iter().any(|own| own == place)
+}
+
+/// Returns whether a step that has work is certain to fail because of a finding, so that accepting it would not help.
+pub fn fails_later(finding: &Finding, plan: &Plan, inventory: &Inventory) -> bool {
+    let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
+    let mut drained =
+        wanted().filter(|step| step.drains()).filter_map(|step| inventory.nodes.get(step.node.as_ref()?));
+
+    // A snapshot needs every member, and so does taking one out of service, unless it leaves for good.
+    if finding.kind == "check-etcd" {
+        let ensures = |name: Name| wanted().any(|step| name.is_in(&step.ensures));
+        return ensures(Name::Snapshot) || (drained.any(|node| node.etcd) && !ensures(Name::Deleted));
+    }
+
+    // A silent kubelet terminates no pod, and health waits need the whole control plane.
+    let is_down = |node: &Node| {
+        let is_silent = node.taints.iter().any(|taint| taint.starts_with("node.kubernetes.io/unreachable="));
+        !node.ready && (is_silent || node.control_plane)
+    };
+    NODE_NOT_READY.is(finding) && drained.any(|node| finding.places.contains(&node.name) && is_down(node))
 }
 
 /// Returns the place in `node-test@w1:dns`, which accepts a regression on one node.

@@ -4,6 +4,7 @@
 use engine::plan::Plan;
 use engine::problem::{Advice, Remedy, Values};
 use indexmap::IndexSet;
+use stdlib::finding::fails_later;
 
 use crate::options::RunOptions;
 use crate::plan::checks::drains;
@@ -42,7 +43,7 @@ pub fn way_out(planned: &Planned, args: &RunOptions) -> Option<WayOut> {
             return None;
         }
         for finding in failure.findings.iter().filter(|finding| !settles(&finding.hint)) {
-            if !finding.never.is_empty() {
+            if !finding.never.is_empty() || fails_later(finding, &planned.plan, &planned.session.inventory) {
                 return None;
             }
             accept.insert(finding.name());

@@ -67,6 +67,9 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
             if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
                 return None;
             }
+            if will_drain && stdlib::finding::fails_later(finding, plan, &saved.stored.inventory) {
+                return None;
+            }
             // The node test is the only check that a rollback repeats.
             let helps = state.can_go_forward() || (holds_rollback && NODE_TEST.is(finding));
             let name = name_to_accept(finding, node)?;

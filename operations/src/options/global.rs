@@ -144,6 +144,11 @@ impl GlobalOptions {
                 None => format!("{KUP}{piece}"),
             };
         }
+
+        // The removal of a lost node is conditional, so it has no remedy. It must still reach the right cluster.
+        for command in ["kubectl delete node ", "kubectl taint nodes "] {
+            text = text.replace(&format!("`{command}"), &format!("`{}", self.complete_kubectl(command)));
+        }
         text
     }
 

@@ -30,7 +30,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::checks::needs;
+use crate::plan::checks::{gone, needs};
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::timetable::Timetable;
 use crate::plan::{accept, applications};
@@ -219,6 +219,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let accepted = accept::in_cluster(accepted, &inventory)
         .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
 
+    if let Some(error) = gone::unknown_node(&read_only(ports.clone()), program, given, &inventory).await {
+        return Err(Refusal::Params(vec![error]));
+    }
     let mut plan = expand(program, given, &inventory)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.

@@ -371,11 +371,13 @@ fn warning(saved: &RunRecord) -> Option<String> {
     let way_out = match replaceable_server(saved) {
         Some(node) => {
             format!(
-                "if {node} is gone for good, replace it with std/node-replace and start a new run; {NO_DOWNGRADE}"
+                "if {node} is gone for good, make sure that it is powered off, replace it with std/node-replace and start a new run; {NO_DOWNGRADE}"
             )
         }
         None if has_others && has_quorum(saved) => {
-            format!("if a machine is gone for good, replace it and start a new run; {NO_DOWNGRADE}")
+            format!(
+                "if a machine is gone for good, make sure that it is powered off, replace it and start a new run; {NO_DOWNGRADE}"
+            )
         }
         None => "if that is impossible, restore etcd (see `kup doc maintain`)".to_string(),
     };

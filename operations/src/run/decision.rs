@@ -137,7 +137,7 @@ pub fn must_be_excludable(saved: &RunRecord, node: &str) -> Result<()> {
         return Ok(());
     }
     let hint = format!(
-        "to replace a broken node, which rules out a control plane downgrade: `kup run std/node-replace --set old={node} --set gone=true`"
+        "if its machine is gone for good, make sure that it is powered off, then replace it, which rules out a control plane downgrade: `kup run std/node-replace --set old={node} --set gone=true`"
     );
     let error = Error::usage(format!("`{node}` cannot be excluded: the other nodes depend on it"));
     Err(error.hint(saved.options.complete_hint(&hint)))

@@ -149,7 +149,7 @@ async fn ssh(machine: Machine<'_>, args: &[&str], command: &Command) -> KnownRes
     Ok(sh::run(Machine::Node(&process), &line, &[], &command).await.ok())
 }
 
-/// Runs `kubectl drain`, `cordon`, `uncordon` and `delete node`. Returns `None` for other commands.
+/// Runs `kubectl drain`, `cordon`, `uncordon`, `delete node` and the `out-of-service` taint. Returns `None` for other commands.
 async fn kubectl(machine: Machine<'_>, args: &[&str]) -> KnownResult {
     let is_node = |arg: &&str| machine.world(|w| w.store.get("nodes", "", arg).is_some());
     let nodes: Vec<&str> = args.iter().map(|arg| arg.trim_start_matches("node/")).filter(is_node).collect();
@@ -166,6 +166,13 @@ async fn kubectl(machine: Machine<'_>, args: &[&str]) -> KnownResult {
         |world, node| world.cordon(node, false)
     } else if has("delete") && is_about_nodes {
         |world, node| drop(world.store.remove("nodes", "", node))
+    } else if has("taint") && has("node.kubernetes.io/out-of-service=nodeshutdown:NoExecute") {
+        // The pods are force-deleted, without waiting for the kubelet (kubernetes: pkg/controller/podgc).
+        |world, node| {
+            for (namespace, name) in world.pods_to_evict(node) {
+                world.store.remove("pods", &namespace, &name);
+            }
+        }
     } else {
         return Ok(None);
     };

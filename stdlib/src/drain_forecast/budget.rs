@@ -8,6 +8,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use serde_json::json;
 
 use super::ids::{AppId, BudgetId};
+use super::stranded::Stranded;
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
@@ -69,6 +70,7 @@ pub(super) struct BudgetState {
     pub(super) healthy: i32,
     /// Why the first pod that is not Ready is not.
     sick: Option<Reason>,
+    pub(super) stranded: Stranded,
     /// How often its pods had to be counted again.
     counted: u32,
     pub(super) change: BudgetChange,
@@ -182,6 +184,10 @@ impl BudgetState {
     pub(super) fn block(&self, waiting: Option<String>) -> String {
         let needed = self.needed;
         let healthy = self.healthy;
+        if let Some((node, _)) = self.stranded.node() {
+            return format!("PDB {self} is used up by a pod on {node}, which is NotReady");
+        }
+
         let (has, why) = match (&self.never, waiting, &self.sick) {
             (Some(why), ..) => {
                 let lacks = self.manager.map(|manager| match manager.webhook.as_str() {

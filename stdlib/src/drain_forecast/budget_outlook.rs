@@ -34,6 +34,8 @@ pub(crate) struct BudgetOutlook<'b> {
     pub(crate) nodes: BTreeSet<String>,
     /// Why a drain cannot end, if the budget needs pods that fit on no other node.
     pub(crate) stuck: Option<String>,
+    /// The advice that replaces any change to it, if a lost node has used it up.
+    pub(crate) stranded: Option<Advice>,
     /// The pods that it shares with later budgets, each with the names of all of them.
     pub(crate) shared: Vec<String>,
 }
@@ -105,6 +107,7 @@ impl Cluster {
             has_single_pods: apps.all(|app| app.pods == 1 && app.workload.contains("/Deployment/")),
             nodes: nodes.map(|node| self.placement.name(node).to_string()).collect(),
             stuck: self.stuck(id, pods),
+            stranded: state.stranded.advice(),
             shared,
         }
     }

@@ -233,14 +233,17 @@ impl Trial {
     /// Describes some blocked pods with their fix. `leaves` says whether the plan deletes their node.
     fn cause(&self, blocked: BlockedPods, leaves: bool) -> Cause {
         let BlockedPods { drain, budgets, text, webhook, lacks_room, pods, .. } = blocked;
+        let stranded = budgets.iter().find_map(|budget| self.cluster.budgets[*budget].stranded.advice());
         let mut then = Vec::new();
         let fix = if leaves && lacks_room {
             // With a lower budget, the application would lose these pods for good.
             ADD_NODES.into()
         } else if self.seen.blocked.iter().any(|other| other.budgets == budgets) {
-            NO_CHANGE.into()
+            stranded.unwrap_or_else(|| NO_CHANGE.into())
         } else if let Some(advice) = self.freed.get(&budgets).filter(|_| !self.is_changed(&budgets)) {
             advice.clone()
+        } else if let Some(advice) = stranded {
+            advice
         } else {
             then = shortages(&self.cluster, &budgets, &self.seen.drains[drain]);
             fix(&self.cluster.budgets, &budgets, webhook.and_then(|name| self.cluster.webhook(&name)))

@@ -16,6 +16,7 @@ use super::budget::BudgetState;
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::placement::{Demand, Placement};
 use crate::applications::{Controller, annotations, startup_allowance};
+use crate::health::lost::Absence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::kubevirt::Migration;
 use crate::node::drain::pods::DrainedPod;
@@ -161,6 +162,11 @@ impl Cluster {
         // Count it for its application and its budgets. No budget counts a pod that is ending.
         let app = self.app(&pod.metadata, drained);
         let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
+        for budget in &budgets {
+            let absence =
+                node.and_then(|node| Absence::of_node(&self.placement.nodes[node].object, self.read_at));
+            self.budgets[*budget].stranded.add(pod, absence, self.apps[app].is_stateful);
+        }
         if is_ending {
             budgets.clear();
         }

@@ -22,6 +22,7 @@ mod order;
 mod owners;
 mod pace;
 mod placement;
+mod stranded;
 #[cfg(test)]
 mod tests;
 mod timeline;

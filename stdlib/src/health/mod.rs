@@ -19,6 +19,7 @@ pub(crate) mod control_plane;
 pub mod etcd;
 pub(crate) mod heartbeat;
 pub(crate) mod kubelet_service;
+pub mod lost;
 pub(crate) mod manifests;
 pub(crate) mod node;
 pub(crate) mod pod;

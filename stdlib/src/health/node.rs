@@ -110,6 +110,12 @@ pub(crate) fn unfit(node: &LiveNode) -> Option<String> {
     pressure.map(|kind| format!("node {name} has {kind}"))
 }
 
+/// Returns the hint for a silent kubelet on a running machine.
+pub(crate) fn kubelet_hint(host: &Host) -> String {
+    let unit = rancher::kubelet_unit(host);
+    format!("on {}, check `journalctl -u {unit}`; `systemctl restart {unit}` often fixes it", host.name)
+}
+
 /// Returns the failure of a step that the kubelet of a node prevents. If kup logs in to the node, it contains the state of the
 /// kubelet's service, or why the node cannot be reached.
 pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Failure {
@@ -122,11 +128,9 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
     match host.run(Command::read(["systemctl", "is-active", unit])).await {
         Ok(output) => {
             let cause = format!("its {unit} service is {}", failure::printable(&failure::said(&output)));
-            let hint =
-                format!("on {name}, check `journalctl -u {unit}`; `systemctl restart {unit}` often fixes it");
             // A kubelet that runs can find its API server again.
             let culprit = Culprit { waiting_helps: output.ok(), ..Culprit::node(name) };
-            Failure::last(why).because(cause).with_hint(hint).blaming(culprit)
+            Failure::last(why).because(cause).with_hint(kubelet_hint(&host)).blaming(culprit)
         }
         Err(failure) => Failure::last(why).because(failure.reason()).with_hint(failure.hint),
     }

@@ -7,7 +7,9 @@ use runtime::hinted::Hinted;
 use runtime::port::{Obstacle, WITHOUT_API, advice};
 use thiserror::Error;
 
+use crate::checks::MOST_NAMED;
 use crate::components::component::SERVER;
+use crate::health::lost::Absence;
 
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
 const COMPARED: usize = 20;
@@ -36,6 +38,8 @@ pub struct UnreachableNode {
     pub obstacle: Obstacle,
     /// The command with which the user can try the same connection; empty if there is none.
     pub by_hand: String,
+    /// `None` unless the cluster has lost contact with it too.
+    pub absence: Option<Absence>,
 }
 
 /// Returns an error with its hint, which can be empty.
@@ -72,7 +76,9 @@ pub(super) fn expect_nodes(
 ) -> Result<(), InventoryError> {
     let problem = |(at, name): (usize, &&String)| {
         let near = (at < COMPARED).then(|| nearest(name, inventory)).flatten();
-        let hint = near.map(|node| format!("did you mean node `{node}`?")).unwrap_or_default();
+        let hint = near
+            .map(|node| format!("did you mean node `{node}`? If `{name}` was deleted, just omit it"))
+            .unwrap_or_default();
         Hinted::new(format!("{what} `{name}` is not a node in the cluster"), &hint)
     };
     expect_none(strays.iter().enumerate().map(problem).collect())
@@ -103,14 +109,10 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 }
 
 /// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
-pub(super) fn needed(Node { name, control_plane, outside_cluster, .. }: &Node) -> InventoryError {
-    let mut hint = "`--without` only applies to workers; fix the node first".to_string();
-    if *control_plane && !outside_cluster {
-        hint += &format!(
-            ", or replace it, which rules out a control plane downgrade: `kup run std/node-replace --set old={name} --set gone=true`"
-        );
-    }
-    with_hint(&format!("node `{name}` cannot be excluded: the other nodes depend on it"), &hint)
+pub(super) fn needed(inventory: &Inventory, name: &str, absence: Option<Absence>) -> InventoryError {
+    let text = format!("node `{name}` cannot be excluded: the other nodes depend on it");
+    let advice = absence.map(|absence| absence.advice(inventory, name)).unwrap_or_default();
+    of(Hinted::new(text, "`--without` only applies to workers").hint(&advice))
 }
 
 /// Returns the error for nodes that did not answer. There is at least one.
@@ -149,6 +151,9 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
     let mut hints: Vec<String> = hints.into_iter().map(str::to_string).collect();
     hints.extend(advice(&others));
     let may_be_down = |lost: &UnreachableNode| !lost.obstacle.is_refusal();
+    let absent = nodes.iter().filter(|lost| may_be_down(lost));
+    hints
+        .extend(absent.filter_map(|lost| Some(lost.absence?.advice(inventory, &lost.node))).take(MOST_NAMED));
     if nodes.iter().all(|lost| may_be_down(lost) && inventory.nodes[&lost.node].role() == "worker") {
         hints.push(format!("`--without {}` excludes a worker", nodes[0].node));
     }

@@ -117,7 +117,7 @@ pub async fn read_for(
         Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
         None => roles::Claims::default(),
     };
-    leave_out(&mut inventory, without)?;
+    leave_out(&mut inventory, without, &machines, ports.clock.wall())?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
     // If no node is a control plane, the provider manages the control plane and the nodes. kup then
     // only logs in to nodes if there is a hosts file.
@@ -404,16 +404,25 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
 
 /// Removes the nodes that the user leaves out. Only workers can be left out, because the cluster
 /// needs the others, and checks query each of them.
-fn leave_out(inventory: &mut Inventory, without: &[String]) -> Result<(), InventoryError> {
+fn leave_out(
+    inventory: &mut Inventory,
+    without: &[String],
+    machines: &node_identity::Machines,
+    now: Duration,
+) -> Result<(), InventoryError> {
     let is_there = |name: &&String| inventory.nodes.contains_key(*name);
     let (there, strays): (Vec<&String>, Vec<&String>) = without.iter().partition(is_there);
     error::expect_nodes("excluded node", &strays, inventory)?;
     for name in there {
+        if inventory.nodes.get(name).is_some_and(|node| node.role() != "worker") {
+            return Err(error::needed(
+                inventory,
+                name,
+                machines.get(name).and_then(|seen| seen.absence(now)),
+            ));
+        }
         // The user may give the same name twice.
         let Some(node) = inventory.nodes.shift_remove(name) else { continue };
-        if node.role() != "worker" {
-            return Err(error::needed(&node));
-        }
         inventory.excluded.push(node.name);
     }
     Ok(())
@@ -536,7 +545,7 @@ mod tests {
     async fn suggests_the_nearest_node_name() {
         let (cluster, fixture) = cluster();
         let error = look(&cluster, &fixture, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
-        let text = "host `cp2` is not a node in the cluster\nhint: did you mean node `cp1`?";
+        let text = "host `cp2` is not a node in the cluster\nhint: did you mean node `cp1`? If `cp2` was deleted, just omit it";
         assert_eq!(error.to_string(), text);
         let error = look(&cluster, &fixture, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
         assert!(error.to_string().contains("did you mean node `w2`?"));
@@ -612,11 +621,14 @@ mod tests {
         assert!(without(&[]).await.unwrap_err().contains("`--without w2` excludes a worker"));
         let error = without(&["cp1"]).await.unwrap_err();
         assert!(error.starts_with(
-            "node `cp1` cannot be excluded: the other nodes depend on it\nhint: `--without` only applies to workers; "
+            "node `cp1` cannot be excluded: the other nodes depend on it\nhint: `--without` only applies to workers"
         ));
-        assert!(error.contains("`kup run std/node-replace --set old=cp1 --set gone=true`"), "{error}");
+        assert!(!error.contains("node-replace"), "{error}");
         let error = without(&["w22"]).await.unwrap_err();
-        assert_eq!(error, "excluded node `w22` is not a node in the cluster\nhint: did you mean node `w2`?");
+        assert_eq!(
+            error,
+            "excluded node `w22` is not a node in the cluster\nhint: did you mean node `w2`? If `w22` was deleted, just omit it"
+        );
     }
 
     #[tokio::test]

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use indexmap::IndexMap;
-use k8s_openapi::api::core::v1::Node as Object;
+use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
 use runtime::action::Ensured;
 use runtime::hinted::Hinted;
 use runtime::port::{Obstacle, Ports, ShellError};
 
+use crate::health::lost::{Absence, ready_condition};
 use crate::inventory::error::{
     InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
 };
@@ -49,6 +50,8 @@ pub(crate) struct HostIdentity {
     boot: String,
     /// Whether the node is ready, so that its kubelet has reported the boot.
     ready: bool,
+    /// The Ready condition.
+    condition: Option<NodeCondition>,
     /// The addresses and host names of the node.
     addresses: Vec<String>,
 }
@@ -63,8 +66,13 @@ impl HostIdentity {
             id: info.map(|info| info.machine_id.clone()).unwrap_or_default(),
             boot: info.map(|info| info.boot_id.clone()).unwrap_or_default(),
             ready: api::is_node_ready(node),
+            condition: ready_condition(node).cloned(),
             addresses: addresses.iter().map(|address| address.address.clone()).collect(),
         }
+    }
+
+    pub(super) fn absence(&self, now: Duration) -> Option<Absence> {
+        Absence::of(self.condition.as_ref(), now)
     }
 
     /// Returns whether the node is now another machine than when the inventory was read.
@@ -99,6 +107,7 @@ pub(crate) async fn ask_all(
             Ok(machine) => machine,
             Err(mut unreachable) => {
                 unreachable.reason += &former(node, &owners);
+                unreachable.absence = seen.get(&node.name).and_then(|seen| seen.absence(ports.clock.wall()));
                 silent.push(unreachable);
                 continue;
             }
@@ -362,6 +371,7 @@ async fn ask(ports: &Ports, node: &Node) -> Result<Node, UnreachableNode> {
         reason,
         obstacle: Obstacle::NoAnswer,
         by_hand: String::new(),
+        absence: None,
     };
     match tokio::time::timeout(TIMEOUT, shell.run(&command)).await {
         Ok(Ok(output)) if output.ok() => Ok(read(&output.stdout)),

@@ -125,7 +125,12 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
     let Some(why) = outlook.never else {
         short.extend(exhausted(budget));
         if let Some(text) = outlook.stuck {
-            report_stuck(budget, text, findings);
+            match outlook.stranded {
+                Some(advice) if budget_operators::of(budget).is_none() => {
+                    findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(advice))
+                }
+                Some(_) | None => report_stuck(budget, text, findings),
+            }
         }
         return;
     };
@@ -143,6 +148,7 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
                 Some(owner) => format!("{owner} manages this PDB; check what it is waiting for").into(),
                 None => spare_one(budget, outlook.expected, outlook.is_counted),
             };
+            let hint = outlook.stranded.unwrap_or(hint);
             let refusal = DISRUPTION_BUDGET.at(&name, format!("PDB {name} {why}")).with_hint(hint);
             if outlook.has_single_pods {
                 single.push(SinglePods { name, refusal, nodes: outlook.nodes });

@@ -6,7 +6,7 @@ use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::etcd::releases::{self, Upgrade};
 use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
-use crate::health::etcd;
+use crate::health::{etcd, lost};
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::etcd_servers;
 use crate::verb::*;
@@ -26,11 +26,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     let host = Host::named(cx, first);
     let etcd = Etcd::on(&host).await?;
-    let status = etcd.healthy().await.map_err(|failure| match failure.class {
-        Class::Final => Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure },
-        // A member that does not answer may be restarting.
-        Class::Transient | Class::Unknown => failure,
-    })?;
+    let status = match etcd.healthy().await {
+        Ok(status) => status,
+        Err(failure) => return Err(unhealthy(cx, &etcd, failure).await),
+    };
     let mut findings = Findings::default();
     let members = status.members.len();
     if members != known.len() {
@@ -59,6 +58,20 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     releases::judge(&mut findings, &status.version, members, upgrade);
     let summary = format!("{} healthy ({}{place})", count(members, "etcd member"), status.version);
     findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })
+}
+
+/// Completes the failure for an unhealthy etcd.
+async fn unhealthy(cx: &Context, etcd: &Etcd, mut failure: Failure) -> Failure {
+    let lost = lost::etcd_members(&cx.ports, &cx.inventory, etcd).await.or_log().unwrap_or_default();
+    if !lost.is_empty() {
+        failure.hint = Vec::from_iter(lost.into_iter().map(|(_, advice)| advice)).join("; ").into();
+    }
+
+    match failure.class {
+        Class::Final => Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure },
+        // A member that does not answer may be restarting.
+        Class::Transient | Class::Unknown => failure,
+    }
 }
 
 /// Returns the result for a cluster in which kup knows no host of etcd.

@@ -2,6 +2,7 @@
 //! shows the leftovers of earlier runs with this check, because nearly each playbook has it.
 
 use crate::finding::NODE_NOT_READY;
+use crate::health::lost::Absence;
 use crate::health::{self, heartbeat};
 use crate::leftovers;
 use crate::verb::*;
@@ -45,7 +46,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
     }
     if let Some((_, first)) = unfit.first() {
-        unfit.iter().for_each(|(name, why)| findings.refuse(NODE_NOT_READY.at(name, why.to_string())));
+        for (name, why) in &unfit {
+            let hint = all.iter().find(|node| node.name == *name).and_then(|node| advice(cx, node));
+            findings.refuse(NODE_NOT_READY.at(name, why.to_string()).with_hint(hint.unwrap_or_default()));
+        }
         let failed = findings.conclude(String::new(), "fix these nodes before you upgrade");
         // The node may become Ready a moment later.
         return failed.map_err(|failure| Failure {
@@ -67,6 +71,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.warn(nameless(format!("your user needs {}", heartbeat::MISSING_RIGHT)));
     }
     findings.conclude(ready, "")
+}
+
+/// Returns the advice for a node whose kubelet no longer reports.
+fn advice(cx: &Context, node: &api::LiveNode) -> Option<String> {
+    let name = &node.name;
+    let absence = Absence::of(node.ready.as_ref(), cx.ports.clock.wall())?;
+
+    // A machine that kup has logged in to while it was NotReady is not lost.
+    Some(match cx.inventory.nodes.get(name).filter(|known| !known.ready && !known.cgroup.is_empty()) {
+        Some(known) => health::node::kubelet_hint(&Host::named(cx, known)),
+        None => absence.advice(&cx.inventory, name),
+    })
 }
 
 #[cfg(test)]

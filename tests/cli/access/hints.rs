@@ -6,11 +6,6 @@ use crate::support::Kup;
 #[test]
 fn a_plan_proposes_commands_for_its_own_cluster() {
     let kup = Kup::new();
-    let cluster = "--sim 3+3@v1.33.4 --context prod-eu";
-    for verb in ["plan", "run --yes"] {
-        let ran = kup.run(&format!("{verb} std/kubeadm-minor --set target=v1.34.2 {cluster} --without cp2"));
-        ran.says(&format!("`kup run std/node-replace --set old=cp2 --set gone=true {cluster}`"));
-    }
     let renew = "`kup run std/certs-renew --sim 3+5@v1.33.4 --context prod-eu`";
     let check = "std/preflight --set target=v1.34.2 --sim --fault F38@cp1 --context prod-eu";
     let plan = kup.run(&format!("plan {check} --json")).exits(4).says(renew);

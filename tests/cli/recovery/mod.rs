@@ -7,6 +7,7 @@ mod downgrades;
 mod exceptions;
 mod faults;
 mod later_runs;
+mod lost_nodes;
 mod node_rollback;
 mod open_upgrade;
 mod repeated_command;

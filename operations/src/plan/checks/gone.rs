@@ -1,13 +1,40 @@
-//! Warns if a plan takes a working node for lost, as after a mistyped name in `std/node-replace`. This is no refusal, because a
-//! node stays Ready for almost a minute after its machine has stopped.
+//! Keeps `std/node-replace` from removing the wrong node.
 
+use dsl::program::Program;
 use dsl::value::Value;
 use engine::claim::Name;
+use engine::inventory::Inventory;
+use engine::params::ParamError;
+use runtime::port::Ports;
 
+use crate::plan::params::Given;
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
 
-/// Returns a warning if a plan with `gone=true` deletes a node that is Ready, and does not drain it.
+/// Returns the error if the node to replace does not exist. The usual one suggests the nearest name, which is a healthy node.
+pub(in crate::plan) async fn unknown_node(
+    ports: &Ports,
+    program: &Program,
+    given: &Given,
+    inventory: &Inventory,
+) -> Option<ParamError> {
+    let param = |name: &str| program.params.iter().find(|param| param.name == name);
+    let old = param("gone").and(param("old"))?;
+    let Ok(Value::Node(name)) = given.get("old")?.value(&old.ty) else { return None };
+    if inventory.nodes.contains_key(&name) {
+        return None;
+    }
+
+    let hint = if inventory.excluded.contains(&name) {
+        format!("remove `--without {name}`")
+    } else {
+        stdlib::health::lost::deleted_node(ports, inventory, &name).await
+    };
+    Some(ParamError { message: format!("`old`: unknown node `{name}`"), hint, missing: None })
+}
+
+/// Returns a warning if a plan with `gone=true` deletes a node that is Ready, and does not drain it. It does not block the plan,
+/// because a node stays Ready for almost a minute after its machine has stopped.
 pub(super) fn ready_node(planned: &Planned) -> Vec<Reason> {
     let plan = &planned.plan;
     if plan.params.get("gone") != Some(&Value::Bool(true)) {

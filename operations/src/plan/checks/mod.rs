@@ -6,7 +6,7 @@
 
 mod commands;
 pub mod drains;
-mod gone;
+pub(super) mod gone;
 mod hosts;
 mod logins;
 pub(super) mod losses;

@@ -341,7 +341,9 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     let patches = options::patches(cx).ok().flatten();
     let mut set = vec![("old", name.as_str()), ("gone", "true")];
     set.extend(patches.map(|folder| ("patches", folder)));
-    let text = format!("bring {name} back, then resume the run; if its machine is lost, replace it: ");
+    let text = format!(
+        "bring {name} back, then resume the run; if its machine is lost, make sure that it is powered off, and replace it: "
+    );
     let hint = Advice::new(&text, Remedy::run("std/node-replace", &set), "");
     // The member of a lost node does not come back by itself.
     Failure { message, hint, busy: false, ..failure }.blaming(Culprit::node(name))

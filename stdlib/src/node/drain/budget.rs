@@ -10,6 +10,7 @@ use kube::core::Selector;
 
 use crate::applications::lacks_surge;
 use crate::health;
+use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, spare_one};
 use crate::scheduling::cordon::CORDONED;
@@ -39,7 +40,7 @@ pub(super) async fn causes(
     let nodes = cordoned_for(kube, drained, &pods).await.or_log()?;
     // If only a person can help, the drain names its own node. A run that stops does not wait for it.
     let only_own = || vec![drained.to_string()];
-    if let Some(causes) = on_failed_node(kube, &pods).await {
+    if let Some(causes) = on_failed_node(cx, kube, &pods).await {
         return Some((causes, if nodes.is_empty() { only_own() } else { nodes }));
     }
     let causes =
@@ -60,7 +61,7 @@ pub(super) async fn causes(
 
 /// Returns the pod that cannot be replaced because its node has failed, and what helps. Kubernetes deletes the pods of such a node
 /// after five minutes, but they end only when the node is back, and a StatefulSet waits for this. A ReplicaSet does not wait.
-async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
+async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Problem {
     let is_replaced =
         |pod: &Pod| pod.metadata.deletion_timestamp.is_some() && api::is_owned_by(pod, "ReplicaSet");
     let sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod) && !is_replaced(pod));
@@ -68,16 +69,13 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
     for (node, pod) in by_node.into_iter().take(NODES) {
         let found = api::find_live_node(kube, node).await.or_log().flatten();
         let Some(found) = found.filter(|found| !found.is_ready()) else { continue };
-        if found.ready.as_ref().is_some_and(|ready| ready.status == "False") {
+        let Some(absence) = Absence::of(found.ready.as_ref(), cx.ports.clock.wall()) else {
             // The kubelet itself reports the cause, for example that the network plugin is not ready. So its machine is not off.
             let causes = [health::pod::not_ready_anywhere(pod), health::node::problem(&found)];
             return Some(causes.into_iter().flatten().collect());
-        }
-        let reason = Reason::from(format!(
-            "pod {} is on {node}, which is NotReady; fix {node} or, only if it is powered off, run \
-             `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`",
-            api::full_name(&pod.metadata)
-        ));
+        };
+        let text = format!("pod {} is on {node}, which is NotReady", api::full_name(&pod.metadata));
+        let reason = Reason::from(text).advising(absence.pod_advice(&cx.inventory, node).into());
         return Some(reason.blaming(Culprit::node(node).down()));
     }
     None

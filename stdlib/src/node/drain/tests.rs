@@ -268,9 +268,7 @@ async fn names_the_failed_node_whose_pod_uses_up_a_disruption_budget() {
     let mut failed = cluster.get("/api/v1/nodes/w3");
     failed["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown" }]);
     cluster.put("/api/v1/nodes/w3", failed);
-    let fix = "fix w3 or, only if it is powered off, run \
-               `kubectl taint nodes w3 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`";
-    assert_eq!(reason().await, format!("{held} <- pod shop/db-2 is on w3, which is NotReady; {fix}"));
+    assert_eq!(reason().await, format!("{held} <- pod shop/db-2 is on w3, which is NotReady"));
     // Another pod has already replaced the one of a ReplicaSet.
     ends("db-2", "w3", "ReplicaSet");
     assert_eq!(reason().await, format!("{held} <- pod shop/db-0 on w2 is being replaced (and 1 more)"));
