@@ -40,8 +40,10 @@ mod tests {
         for (labels, is_reset) in
             [("u:r:cert_t:s0\nu:r:var_lib_t:s0\n", false), ("a:r:var_lib_t:s0\nu:r:var_lib_t:s0\n", true)]
         {
-            let fixture =
-                Fixture::default().file(ENFORCE, "1").says("stat", labels).says("restorecon /etc/a", "");
+            let fixture = Fixture::default()
+                .file(ENFORCE, "1")
+                .says("stat -c %C /etc/a /var/lib/kup", labels)
+                .says("restorecon /etc/a", "");
             Host::of(&fixture.step(&[])).unwrap().relabel_restored("/etc/a").await.unwrap();
             assert_eq!(fixture.sent().contains("restorecon"), is_reset);
         }
