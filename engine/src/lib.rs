@@ -24,6 +24,7 @@ pub mod problem;
 pub mod retry;
 pub mod scheduler;
 pub mod sent;
+pub mod shell;
 mod shell_template;
 pub mod soak;
 pub mod stop;

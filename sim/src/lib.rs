@@ -46,7 +46,6 @@ pub mod random;
 pub mod world;
 
 pub use cluster::{Cluster, runtime, runtime_without_io};
-pub use command::outline::commands_in;
 pub use observer::{Availability, Baseline, Breach, Observer, Shortage};
 pub use shape::{
     Answer, Budget, Components, Distribution, EtcdHosts, EtcdPlace, Join, Leave, Member, PackageManager,

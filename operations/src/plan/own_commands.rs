@@ -6,7 +6,7 @@ use std::path::Path;
 use dsl::program::Role;
 use engine::local_path;
 use engine::plan::Step;
-use sim::commands_in;
+use engine::shell::commands_in;
 use stdlib::preflight::of_plan::OwnWork;
 
 /// The programs that only read, or change files or the state of the shell.

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use engine::shell::unwrapped;
 use runtime::port::Command;
 
 use super::execute;
@@ -22,48 +23,8 @@ use crate::world::{Files, World};
 /// The home directory of root, in which a command begins.
 pub(super) const HOME: &str = "/root";
 
-/// The programs that run another one, each with its options that have a value.
-const WRAPPERS: [(&str, &[&str]); 9] = [
-    ("sudo", &["-u", "-g"]),
-    ("env", &["-u"]),
-    ("timeout", &["-k", "-s"]),
-    ("nice", &["-n"]),
-    ("systemd-run", &["-u", "-p"]),
-    ("nohup", &[]),
-    ("setsid", &[]),
-    ("time", &[]),
-    ("exec", &[]),
-];
-
 /// The folders in which a shell finds the programs of the system.
 const PATH: [&str; 4] = ["/bin", "/sbin", "/usr/bin", "/usr/sbin"];
-
-/// Returns whether a word sets a variable.
-pub(super) fn is_assignment(word: &str) -> bool {
-    let is_name =
-        |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    word.split_once('=').is_some_and(|(name, _)| is_name(name))
-}
-
-/// Returns a command without variables and wrappers such as `sudo`.
-pub(super) fn unwrapped(mut words: &[String]) -> &[String] {
-    loop {
-        words = &words[words.iter().take_while(|word| is_assignment(word)).count()..];
-        let [program, rest @ ..] = words else { return words };
-        let name = name_of(program);
-        let Some((_, with_value)) = WRAPPERS.iter().find(|(known, _)| *known == name && !rest.is_empty())
-        else {
-            return words;
-        };
-        words = rest;
-        // A number is the time of `timeout`.
-        while let [flag, rest @ ..] = words
-            && flag.starts_with(|c: char| c == '-' || c.is_ascii_digit())
-        {
-            words = rest.get(usize::from(with_value.contains(&flag.as_str()))..).unwrap_or_default();
-        }
-    }
-}
 
 /// Returns the name of the program of a command.
 pub(super) fn program(words: &[String]) -> &str {

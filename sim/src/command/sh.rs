@@ -7,10 +7,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::shell::is_assignment;
+pub(super) use engine::shell::is_shell;
+use engine::shell::syntax::{FUNCTION, Link, Part, VARIABLE, parse};
 use futures::future::{BoxFuture, FutureExt};
 use runtime::port::{Command, Output};
 
-use super::shell_syntax::{FUNCTION, Link, Part, VARIABLE, parse};
 use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
@@ -107,11 +109,6 @@ pub(super) async fn assumed_result(machine: Machine<'_>, argv: &[&str], command:
     machine.note_gap(command, GapCause::UnknownProgram(interpreter.to_string()));
     tokio::time::sleep(Duration::from_secs(1)).await;
     success("")
-}
-
-/// Returns whether a program is a shell.
-pub(super) fn is_shell(program: &str) -> bool {
-    matches!(program.rsplit('/').next(), Some("sh" | "bash" | "dash"))
 }
 
 /// Runs `sh -c LINE` or `sh FILE`.
@@ -350,7 +347,7 @@ impl Shell<'_> {
     /// Runs one command. Returns `None` if the simulator does not know its result.
     async fn run_command(&mut self, part: &Part, input: Option<String>) -> KnownResult {
         let assignments = &part.words[usize::from(part.words[0] == "export")..];
-        if assignments.iter().all(|word| by_hand::is_assignment(word)) {
+        if assignments.iter().all(|word| is_assignment(word)) {
             self.assign(assignments);
             return Ok(Some(success("")));
         }

@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 /// The character before and after the name of a variable in a word. The name of `$(hostname)` is `hostname`.
-pub(super) const VARIABLE: char = '\u{1}';
+pub const VARIABLE: char = '\u{1}';
 
 /// The words that begin, continue or end a block, if they are at the beginning of a command.
 const KEYWORDS: [&str; 16] = [
@@ -14,11 +14,11 @@ const KEYWORDS: [&str; 16] = [
 ];
 
 /// The keyword that replaces the name of a function and the `{` after it.
-pub(super) const FUNCTION: &str = "function";
+pub const FUNCTION: &str = "function";
 
 /// How a command depends on the one before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Link {
+pub enum Link {
     /// `;`, `&` or a new line.
     #[default]
     Next,
@@ -32,7 +32,7 @@ pub(super) enum Link {
 
 impl Link {
     /// Returns whether the shell skips a command with this link. The arguments describe the command before it.
-    pub(super) fn skips(self, has_succeeded: bool, was_skipped: bool) -> bool {
+    pub fn skips(self, has_succeeded: bool, was_skipped: bool) -> bool {
         match self {
             Link::Next => false,
             Link::And => !has_succeeded,
@@ -44,16 +44,19 @@ impl Link {
 
 /// A command, or a keyword.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Part {
-    pub(super) link: Link,
-    pub(super) keyword: Option<&'static str>,
-    pub(super) words: Vec<String>,
+pub struct Part {
+    /// How it depends on the previous command.
+    pub link: Link,
+    /// The keyword, unless this is a command.
+    pub keyword: Option<&'static str>,
+    /// The binary and its arguments, without quotes.
+    pub words: Vec<String>,
     /// The file that gets the standard output, and whether the output is appended.
-    pub(super) file: Option<(String, bool)>,
+    pub file: Option<(String, bool)>,
     /// The text of a here-document.
-    pub(super) input: Option<String>,
+    pub input: Option<String>,
     /// The number of the line in which it begins, from 0.
-    pub(super) line: usize,
+    pub line: usize,
 }
 
 /// The meaning of the next word.
@@ -84,7 +87,7 @@ struct Parser {
 }
 
 /// Returns the commands and keywords of a text, in order.
-pub(super) fn parse(text: &str) -> Vec<Part> {
+pub fn parse(text: &str) -> Vec<Part> {
     let mut parser = Parser::default();
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
