@@ -480,7 +480,7 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "omits")]
         why: String,
     },
-    /// A user asked to roll back one node. The run waits for running steps to finish, then undoes that node's steps.
+    /// A user or `on failure` asked to roll back one node. The run waits for running steps to finish, then undoes that node's steps.
     /// `{"type":"node_rollback_started","node":"w1","scope":"workers/w1","by":"ann@laptop"}`
     NodeRollbackStarted {
         /// The node that goes back.

@@ -11,7 +11,6 @@ use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::rollback::{is_rolled_back, must_have_way_back, node_must_have_way_back, open_for_node};
 use operations::run::rollback_goal;
-use operations::wording::count;
 use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -46,11 +45,8 @@ pub(crate) fn rollback(
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
-    if shows_summary(console) {
-        console.result(&format!("{}\n", undos(console.layout(), &saved)));
-    }
-    let question = format!("Roll back {}? Its steps will be undone in reverse order.", saved.in_question());
-    console.confirm(yes, &question)?;
+    show_plan(cli, &saved, None);
+    console.confirm(yes, &format!("Roll back {}?", saved.in_question()))?;
     if yes {
         console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
     }
@@ -87,7 +83,12 @@ pub(crate) fn rollback_node(
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
-    console.say(&console.layout().line(&one_line(&what_goes_back(&saved, node))));
+    show_plan(cli, &saved, Some(node));
+    if let Some(end) = saved.scheduler().end_of_way_back_of(node) {
+        let text =
+            format!("`{}` and earlier changes will not be undone", saved.plan().step(end).short_text());
+        console.say(&console.layout().line(&one_line(&text)));
+    }
     console.confirm(yes, &format!("Roll back {node} in {}?", saved.in_question()))?;
 
     if saved.has_other_process() {
@@ -106,18 +107,13 @@ pub(crate) fn rollback_node(
     Ok(if is_rolled_back(&saved, node) { Exit::Done } else { exit })
 }
 
-/// Describes what the rollback of a node undoes, and what stays.
-fn what_goes_back(saved: &RunRecord, node: &str) -> String {
-    let scheduler = saved.scheduler();
-    let text = |id| format!("`{}`", saved.plan().step(id).short_text());
-    let steps: Vec<String> = scheduler.undos_of_node(node).into_iter().rev().map(text).collect();
-
-    let mut line = format!("{node} has {} to undo", count(steps.len(), "step"));
-    if !steps.is_empty() {
-        line.push_str(&format!(": {}", steps.join(", ")));
+/// Prints the steps of the rollback. Scripts parse the standard output, so they get the list on stderr.
+fn show_plan(cli: &Cli, saved: &RunRecord, node: Option<&str>) {
+    let console = cli.console;
+    let text = format!("{}\n", undos(console.layout(), saved, node));
+    if shows_summary(console) {
+        console.result(&text);
+    } else {
+        console.say(&text);
     }
-    if let Some(end) = scheduler.end_of_way_back_of(node) {
-        line.push_str(&format!("; {} and earlier changes will not be undone", text(end)));
-    }
-    line
 }

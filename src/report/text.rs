@@ -165,6 +165,14 @@ impl Text {
                 out.of_step(*step, (YELLOW, "…"), &painted(YELLOW, &text), "gives-way", &text)
             }
 
+            Event::UndoStarted { step, .. }
+                if plan.step(*step).is_wait() || plan.repeats_in_rollback(*step) =>
+            {
+                out.of_step(*step, (YELLOW, "↩"), "repeating", "undo", "")
+            }
+            Event::UndoDone { step } if plan.step(*step).is_wait() || plan.repeats_in_rollback(*step) => {
+                out.of_step(*step, (GREEN, "↩"), "repeated", "undone", "repeated")
+            }
             Event::UndoStarted { step, .. } => out.of_step(*step, (YELLOW, "↩"), "undoing", "undo", ""),
             Event::UndoRetried { step, failure, .. } => {
                 let row = format!("undo: {}", one_line(&failure.message));

@@ -1,9 +1,12 @@
-//! Generates runbooks with several stages for both roles, fails each at a random step, and rolls it back. Some rollbacks are killed
-//! once. No law may break, the cluster must be as before, and each service must have loaded its restored files.
+//! Generates runbooks with several stages for both roles, fails each at a random step, and rolls it back. Some are aborted and run
+//! again first, and some rollbacks are killed once. No law may break, the cluster must be as before, each service must have loaded
+//! its restored files, and a rollback must run exactly the steps that it has listed.
+
+use std::sync::Arc;
 
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, StepId};
-use engine::scheduler::Input;
+use engine::scheduler::{Input, Scheduler};
 use runtime::journal::Store;
 use sim::Observer;
 use sim::random::Random;
@@ -23,9 +26,24 @@ pool = [{ name = "w", count = 3, installed = ["agent"] }]
 workload = []
 "#;
 
+const JOB: Job = Job { playbook: "random", given: &[], shape: SHAPE };
+
+/// The first reaction to the failure. In the end, each run is rolled back.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Sequel {
+    Rollback,
+    Abort,
+    SecondRun,
+}
+
 /// The files on each node before the run. `loaded` stands for the memory of a service.
-const FILES: [(&str, &str); 3] =
-    [("/etc/app/a", "a\n"), ("/etc/app/b", "b\n"), ("/etc/app/loaded", "a\nb\n")];
+const FILES: [(&str, &str); 5] = [
+    ("/etc/app/a", "a\n"),
+    ("/etc/app/b", "b\n"),
+    ("/etc/app/loaded", "a\nb\n"),
+    ("/etc/app/ca", "old"),
+    ("/etc/app/trusted", "old"),
+];
 
 /// Changes for any node. Each `#` becomes a number that is unique in the runbook.
 const CHANGES: [&str; 8] = [
@@ -51,6 +69,10 @@ const CLUSTER_STEPS: [&str; 3] = [
 
 const RELOAD: &str = r#"run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" { undo { run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" } }"#;
 
+/// A file, and a handler whose undo is another command.
+const TRIGGER: &str = r#"let ca = write file "/etc/app/ca" text="ca#""#;
+const HANDLER: &str = r#"when ca.changed { run command "cp /etc/app/ca /etc/app/trusted" { undo { run command "cat /etc/app/ca > /etc/app/trusted" } } }"#;
+
 /// Steps that fail: one without a change, and one in the middle of it.
 const FAILURES: [&str; 2] =
     [r#"read command "false""#, r#"run command "echo half >> /etc/app/a && false" keeps="/etc/app/a""#];
@@ -67,6 +89,10 @@ fn change(random: &mut Random, is_server: bool) -> &'static str {
 /// Returns the lines of a lane. Each part is optional, so that a change and its restart are often in different stages.
 fn lane(random: &mut Random, is_server: bool) -> Vec<String> {
     let mut lines = Vec::new();
+    let has_handler = random.below(3) == 0;
+    if has_handler {
+        lines.push(TRIGGER.to_string());
+    }
     let on_change = random.below(4) == 0;
     if on_change {
         lines.push(format!("let edit = {}", pick(random, &CHANGES[..3])));
@@ -90,6 +116,12 @@ fn lane(random: &mut Random, is_server: bool) -> Vec<String> {
         lines.push(step.to_string());
     }
 
+    if has_handler {
+        lines.push(HANDLER.to_string());
+    }
+    if random.below(4) == 0 {
+        lines.push(r#"wait until "test -d /etc""#.to_string());
+    }
     if is_server || drains || random.below(2) == 0 {
         lines.push("wait healthy".to_string());
     }
@@ -102,8 +134,9 @@ fn lane(random: &mut Random, is_server: bool) -> Vec<String> {
     lines
 }
 
-fn runbook(random: &mut Random, batch: usize) -> String {
-    let stages = 2 + random.below(3);
+fn runbook(random: &mut Random, batch: usize, sequel: Sequel) -> String {
+    // In a second run, an earlier stage would overwrite the files of the unfinished lane, which a rollback reports as a conflict.
+    let stages = if sequel == Sequel::SecondRun { 1 } else { 2 + random.below(3) };
     let mut lines = vec![r#"playbook "Random""#.to_string()];
     for stage in 0..stages {
         lines.push(format!("stage s{stage} {{"));
@@ -190,17 +223,60 @@ fn missing_restarts(plan: &Plan, events: &[Event]) -> Vec<String> {
     missing
 }
 
+/// Returns the steps that `kup rollback` would list now.
+fn listed(run: &SimulatedRun, events: Vec<Event>) -> Vec<&str> {
+    let plan = &run.stored.plan;
+    let scheduler = Scheduler::replay(Arc::new(plan.clone()), 7, events.into_iter().map(|event| (0, event)));
+    let steps = scheduler.rollback_plan(&run.stored.inventory, None);
+    steps.iter().filter_map(|step| Some(plan.step(step.executed()?).key.as_str())).collect()
+}
+
+/// Rolls back a run, and returns what is wrong with its journal.
+async fn roll_back(run: &SimulatedRun, store: &Store, mut kill: Option<Point>) -> Vec<String> {
+    let end = Event::RunFinished { outcome: Outcome::Compensated };
+    let mut wrong = Vec::new();
+    loop {
+        let known = run.events(store).len();
+        let list = listed(run, run.events(store));
+        let rollback = Input::Rollback { by: "ann".into(), why: String::new() };
+        let outcome = match kill.take() {
+            Some(point) => run.continue_until(store, rollback, Some(point)).await,
+            None => Some(run.resume(store, &ann(), rollback).await),
+        };
+
+        let events = run.events(store);
+        let mut ran = Vec::new();
+        for event in &events[known..] {
+            if let Event::UndoDone { step } = event {
+                ran.push(run.stored.plan.step(*step).key.as_str());
+            }
+        }
+        let is_killed = outcome.is_none() && !events.contains(&end);
+        if !list.starts_with(&ran) || (!is_killed && list != ran) {
+            wrong.push(format!("{} listed {list:?}, but ran {ran:?}", run.run));
+        }
+        if is_killed {
+            continue;
+        }
+
+        if !events.contains(&end) {
+            let failure = events.iter().rfind(|event| matches!(event, Event::UndoFailed { .. }));
+            wrong.push(format!("the rollback has failed: {failure:?}"));
+        }
+        wrong.extend(missing_restarts(&run.stored.plan, &events));
+        return wrong;
+    }
+}
+
 /// Runs a runbook, rolls it back, and returns what is wrong. Returns `None` if the laws refuse it.
-async fn problems(text: &str, batch: usize, kill: Point) -> Option<Vec<String>> {
+async fn problems(text: &str, batch: usize, sequel: Sequel, kill: Option<Point>) -> Option<Vec<String>> {
     let cluster = sim::Cluster::start(super::parse_shape(SHAPE), 7, Vec::new());
     for node in lock(&cluster.world).nodes.values_mut() {
         for (path, content) in FILES {
             node.files.write(path, content, 0o644);
         }
     }
-    let run =
-        SimulatedRun::on(cluster, &Job { playbook: "random", given: &[], shape: SHAPE }, &program(text))
-            .await;
+    let run = SimulatedRun::on(cluster, &JOB, &program(text)).await;
     if !broken_laws(&run.stored.plan, &run.stored.inventory).is_empty() {
         return None;
     }
@@ -211,25 +287,25 @@ async fn problems(text: &str, batch: usize, kill: Point) -> Option<Vec<String>> 
     let store = Store::new(folder.path());
     assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused), "{text}");
 
-    let rollback = || Input::Rollback { by: "ann".into(), why: String::new() };
-    let end = Event::RunFinished { outcome: Outcome::Compensated };
-    if run.continue_until(&store, rollback(), Some(kill)).await.is_none()
-        && !run.events(&store).contains(&end)
-    {
-        run.resume(&store, &ann(), rollback()).await;
+    if sequel != Sequel::Rollback {
+        run.continue_until(&store, Input::Abort { by: "ann".into(), why: "a test".into() }, None).await;
     }
+
+    let mut wrong = Vec::new();
+    if sequel == Sequel::SecondRun {
+        let second = run.only(&[], &JOB, &program(text)).await;
+        second.begin(&store, None).await;
+        wrong.extend(roll_back(&second, &store, None).await);
+    }
+    wrong.extend(roll_back(&run, &store, kill).await);
     run.end(&store).await;
 
-    let events = run.events(&store);
-    let mut wrong = observer.broken();
-    if !events.contains(&end) {
-        let failure = events.iter().rfind(|event| matches!(event, Event::UndoFailed { .. }));
-        wrong.push(format!("the rollback has failed: {failure:?}"));
-    }
-    if observer.most_workers_out() > batch {
+    wrong.extend(observer.broken());
+    // The aborted run leaves its nodes cordoned.
+    let limit = if sequel == Sequel::SecondRun { 2 * batch } else { batch };
+    if observer.most_workers_out() > limit {
         wrong.push(format!("{} workers were out of service", observer.most_workers_out()));
     }
-    wrong.extend(missing_restarts(&run.stored.plan, &events));
 
     let after = state(&run).await;
     wrong.extend(before.iter().filter(|line| !after.contains(line)).map(|line| format!("lost: {line}")));
@@ -242,20 +318,56 @@ fn a_random_runbook_rolls_back_safely_and_completely() {
     let seeds = tier::seeds(SEEDS);
     let wrong = side_by_side(&seeds, |seed| {
         let mut random = Random::new(*seed);
+        let sequel =
+            [Sequel::Rollback, Sequel::Rollback, Sequel::Abort, Sequel::SecondRun][*seed as usize % 4];
         for _ in 0..10 {
             let batch = 1 + random.below(2) as usize;
-            let text = runbook(&mut random, batch);
+            let text = runbook(&mut random, batch, sequel);
             let kill = Point::Record { written: 1 + random.below(200) as usize, before_the_effects: true };
-            let Some(wrong) = sim::runtime().block_on(Box::pin(problems(&text, batch, kill))) else {
+            let Some(wrong) = sim::runtime().block_on(Box::pin(problems(&text, batch, sequel, Some(kill))))
+            else {
                 continue;
             };
             return if wrong.is_empty() {
                 wrong
             } else {
-                vec![format!("KUP_SEED={seed}, {kill:?}: {wrong:#?}\n{text}")]
+                vec![format!("KUP_SEED={seed}, {sequel:?}, {kill:?}: {wrong:#?}\n{text}")]
             };
         }
         vec![format!("KUP_SEED={seed}: the laws refuse each runbook")]
     });
     assert!(wrong.is_empty(), "{} of {} seeds:\n{}", wrong.len(), seeds.len(), wrong.join("\n"));
+}
+
+#[test]
+fn the_handler_rolls_back_a_failed_worker_after_a_kill() {
+    let text = r#"playbook "P"
+        stage a { run command "migrate" on=local }
+        stage b { each node in workers {
+          cordon
+          write file "/etc/app/a" text="new"
+          read command "false" { retry 0 }
+          uncordon
+        } }
+        on failure { rollback }"#;
+    let events_after = |kill: Option<Point>| {
+        sim::runtime().block_on(Box::pin(async {
+            let run = SimulatedRun::new(&JOB, &program(text)).await;
+            let before = state(&run).await;
+            let folder = tempfile::tempdir().unwrap();
+            let store = Store::new(folder.path());
+            if run.begin(&store, kill).await.is_none() {
+                let outcome = run.resume(&store, &ann(), Input::Continue { by: "ann".into() }).await;
+                assert_eq!(outcome, Outcome::Paused);
+            }
+            assert_eq!(state(&run).await, before, "{kill:?}");
+            run.events(&store)
+        }))
+    };
+
+    let events = events_after(None);
+    let first = events.iter().position(|event| matches!(event, Event::StepFailed { .. })).unwrap();
+    for written in first..events.len() {
+        events_after(Some(Point::Record { written, before_the_effects: true }));
+    }
 }

@@ -3,7 +3,7 @@
 use crate::ast::PolicyKind;
 use crate::law::Law;
 use crate::messages::Problem;
-use crate::program::{Effect, ExprKind, TaskBody, Timeout, UndoClass};
+use crate::program::{Effect, ExprKind, Role, Stmt, TaskBody, Timeout, UndoClass};
 use crate::span::Span;
 use crate::value::{Value, duration};
 
@@ -95,11 +95,14 @@ pub(super) fn zero_retry(subject: &Subject<'_>, found: &mut Found) {
 /// have their own undo.
 pub(super) fn dead_undo(subject: &Subject<'_>, found: &mut Found) {
     steps(subject, &mut |step, task, _| {
-        if step.policy.undo.is_none() {
-            return;
-        }
+        let Some(undo) = &step.policy.undo else { return };
         if let Some((law, _)) = step.policy.allow.iter().find(|(law, _)| law == Law::UndoOrSaySo.name()) {
             found.push(Problem::UndoAndAllow(law).at(step.span));
+        }
+        // A rollback repeats a wait that is its own undo.
+        let is_own_undo = matches!(undo.0.as_slice(), [Stmt::Step(same)] if same.task == step.task && step.text.ends_with(&same.text));
+        if is_own_undo && task.header.traits.param(Role::Interval).is_some() {
+            return;
         }
         let problem = match &task.body {
             TaskBody::Steps { .. } => Problem::UndoOfSteps(&task.name),

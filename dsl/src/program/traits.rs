@@ -139,4 +139,6 @@ pub enum Property {
     AwaitsWorkloads,
     /// It waits for the pods that were evicted from its node.
     AwaitsPods,
+    /// It waits for the rollout of one workload.
+    AwaitsRollout,
 }

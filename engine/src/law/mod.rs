@@ -12,6 +12,7 @@
 mod applies;
 mod conditions;
 mod departures;
+mod expected_rollback;
 mod facts;
 mod live;
 mod needs;
@@ -32,6 +33,7 @@ use dsl::span::Span;
 
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
+pub use self::expected_rollback::{expected_rollback, expected_worker_rollback};
 use self::facts::Facts;
 pub(crate) use self::live::{
     Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, minor, own_undo_conflict,
@@ -46,13 +48,11 @@ pub use self::servers::{ServerProblem, Severity, is_server, takes_server_away};
 use self::versions::Versions;
 pub use crate::component::is_combined;
 use crate::inventory::Inventory;
+pub(crate) use crate::plan::rollback::commands::MANIFESTS;
 pub use crate::plan::service::{
     kept_out, returned, rotated_in, rotated_out, started, stopped, upgraded_server,
 };
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
-
-/// The folder with the static pods of kubeadm.
-pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests/";
 
 /// A schedule in which a plan breaks a law.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,6 +112,11 @@ pub fn unjudged(plan: &Plan) -> Vec<StepId> {
     let mut lines = HashSet::new();
     let is_open = |step: &Step| step.node.is_some() && is_command(step) && step.work.is_wanted();
     plan.ids().filter(|id| is_open(plan.step(*id)) && lines.insert(plan.step(*id).span)).collect()
+}
+
+/// Returns the control plane nodes and the etcd hosts.
+pub(crate) fn server_names(inventory: &Inventory) -> HashSet<String> {
+    inventory.nodes.values().filter(|node| is_server(node)).map(|node| node.name.clone()).collect()
 }
 
 fn is_command(step: &Step) -> bool {

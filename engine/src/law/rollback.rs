@@ -1,13 +1,13 @@
-//! The laws in a rollback. It undoes one step at a time, in reverse order. An undo that only restores the state before its
+//! The laws in a rollback. They follow the plan of the rollback. An undo that only restores the state before its
 //! step repeats a moment of the run, which the other rules have judged. So this file looks at `undo` blocks: at what their
 //! steps need, and at the outages and versions that they add.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::program::{self, Effect};
-use petgraph::algo::toposort;
 
 use super::departures::{room, servers};
+use super::expected_rollback::{in_rollback_order, undoable};
 use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
 use super::versions::{Versions, own_version};
 use super::{
@@ -17,7 +17,7 @@ use crate::claim::{Absence, Claim, Name};
 use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
-use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, UndoStep, Vertex, Work};
+use crate::plan::{Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep, Work};
 
 pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
     let Judge { plan, inventory, .. } = *judge;
@@ -26,9 +26,11 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
     }
     let steps = undoable(plan);
     judge_needs(judge, versions, &steps);
-    judge_outages(judge, &steps);
-    judge_departures(judge, &steps);
-    judge_versions(judge, versions, &steps);
+
+    let undos = in_rollback_order(plan, inventory, &steps);
+    judge_outages(judge, &steps, &undos);
+    judge_departures(judge, &undos);
+    judge_versions(judge, versions, &steps, &undos);
 }
 
 /// Returns whether the undo of a step can do something else than restore the state before it.
@@ -52,51 +54,6 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
                 || steps.iter().any(changes_server)
         }
     }
-}
-
-/// Returns the changes that a rollback can undo, in an order in which they run. It cannot start after a change without an undo.
-fn undoable(plan: &Plan) -> Vec<StepId> {
-    let mut changes_by_stage: HashMap<ScopeId, Vec<StepId>> = HashMap::new();
-    for id in plan.ids().filter(|id| plan.step(*id).changes()) {
-        changes_by_stage
-            .entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0)))
-            .or_default()
-            .push(id);
-    }
-
-    // The stages and `when` branches in which the way back has ended.
-    let mut closed = HashSet::new();
-    let mut undoable = Vec::new();
-    // Visit the stages in an order in which they can run.
-    for vertex in toposort(&plan.graph, None).unwrap_or_default() {
-        let Vertex::Open(stage) = plan.graph[vertex] else { continue };
-        if !matches!(plan.scope(stage).kind, ScopeKind::Stage(_)) {
-            continue;
-        }
-        if plan.waits_for(stage).any(|earlier| closed.contains(&earlier)) {
-            closed.insert(stage);
-        }
-
-        for id in changes_by_stage.remove(&stage).unwrap_or_default() {
-            let step = plan.step(id);
-            if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
-                continue;
-            }
-            if !matches!(step.undo, Undo::OneWay(_)) {
-                undoable.push(id);
-                continue;
-            }
-
-            // A change without an undo ends the way back only where it is certain to run.
-            let undecided = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
-            if let Some((branch, _)) = undecided {
-                closed.insert(branch);
-            } else if !step.maybe {
-                closed.insert(stage);
-            }
-        }
-    }
-    undoable
 }
 
 /// Returns whether a step ensures or ends a claim, or `None` if it does neither.
@@ -362,12 +319,12 @@ struct RunOutages<'p> {
 
 /// Reports undos that take a node out of service while the rollback has left others so. It follows the rollback step by
 /// step: `out` has the outages of the rollback, and `forward` those that the run had at the same point.
-fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
+fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
     let plan = judge.plan;
-    let RunOutages { mut forward, mut changed, mut out } = run_outages(plan, undoable);
-    for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
+    let RunOutages { mut forward, changed, mut out } = run_outages(plan, undoable);
+    for (id, step) in undos.iter().map(|id| (*id, plan.step(*id))) {
         // Go back to the outages that the run had before this step.
-        let changed = changed.remove(&id).unwrap_or_default();
+        let changed = changed.get(&id).cloned().unwrap_or_default();
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
         // A verb that undoes its own step can interrupt the node again, unless that step has begun an outage.
         if step.undo == Undo::Itself && changed.iter().all(|(_, was_out)| *was_out) {
@@ -504,14 +461,14 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
 }
 
 /// Reports `undo` blocks that remove a majority of the servers, or all workers.
-fn judge_departures(judge: &mut Judge<'_>, undoable: &[StepId]) {
+fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
     let Judge { plan, inventory, .. } = *judge;
     // Each group has its size at the start, the size that is too small, and the nodes that are left.
     let [control_plane, etcd] = servers(inventory)
         .map(|(names, what)| (names.len(), names.len() / 2, names, Law::OneControlPlaneAtATime, what));
     let room = room(inventory);
     let mut groups = [control_plane, etcd, (room.len(), 0, room, Law::Budget, "schedulable workers")];
-    for id in undoable.iter().rev().copied() {
+    for id in undos.iter().copied() {
         let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
             let leaves = undo.ensures.iter().find(|claim| claim.name.is_departure()).map(Claim::subject);
@@ -548,7 +505,7 @@ fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((Kind, &'p str), Optio
 }
 
 /// Reports steps of `undo` blocks that bring a version which does not fit the other components.
-fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: &[StepId]) {
+fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: &[StepId], undos: &[StepId]) {
     let Judge { plan, inventory, .. } = *judge;
     // `minors` begins with the versions before the run, and `changes` with those that each step brings.
     let mut minors = Minors::new();
@@ -568,7 +525,7 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
     }
 
     // Follow the rollback. `before` has the old versions that the undo of the step has not set yet.
-    for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
+    for (id, step) in undos.iter().map(|id| (*id, plan.step(*id))) {
         let mut before = changes.remove(&id).unwrap_or_default();
         for (undo, claims) in step.undo_block().iter().zip(step.undo_claims()) {
             let components: Vec<(Kind, &str)> = components(&claims.ensures)

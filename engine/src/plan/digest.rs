@@ -95,6 +95,9 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
         }
         writeln!(text)?;
     }
+    for wait in &plan.repeated_waits {
+        writeln!(text, "repeats {}", wait.0)?;
+    }
     for accepted in &plan.accepted {
         writeln!(text, "accepted {:?}", accepted.finding)?;
     }

@@ -17,13 +17,27 @@ impl Plan {
     }
 
     /// Returns the node for which a step runs: that of its outermost lane, or else its own.
-    pub(crate) fn owner(&self, id: StepId) -> Option<&str> {
+    pub fn owner(&self, id: StepId) -> Option<&str> {
         self.nodes_of(id).last()
     }
 
     /// Returns all steps in the [`Plan::lane_or_stage`] of a step, in order.
     pub(crate) fn steps_beside(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
-        let lane = self.lane_or_stage(id);
+        self.steps_around(id, self.lane_or_stage(id))
+    }
+
+    /// Returns the scope that a rollback finishes in one go: the lane of a node, or else that of a list element, or else the stage.
+    pub(crate) fn rollback_unit(&self, id: StepId) -> ScopeId {
+        let scope = self.step(id).scope;
+        self.outer_lane(scope).or_else(|| self.lane_of(scope)).unwrap_or_else(|| self.lane_or_stage(id))
+    }
+
+    /// Returns all steps in the [`Plan::rollback_unit`] of a step, in order.
+    pub(crate) fn steps_in_unit(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
+        self.steps_around(id, self.rollback_unit(id))
+    }
+
+    fn steps_around(&self, id: StepId, lane: ScopeId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
         let is_inside = |index: u32| self.is_in(self.step(StepId(index)).scope, lane);
 
         let mut all = Range { start: id.0, end: id.0 + 1 };

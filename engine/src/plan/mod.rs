@@ -27,6 +27,7 @@ mod question;
 mod repeated;
 mod result_uses;
 pub(crate) mod roles;
+pub mod rollback;
 mod scope;
 mod serialize;
 pub mod service;
@@ -156,6 +157,12 @@ pub struct Plan {
     /// The changes on which other changes depend, in the order of their steps. Empty in plans of kup 0.6.0 and older.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Trigger>,
+    /// The steps under `when X.changed` that are undone after X, except for restarts. Empty in plans of kup 0.7.0 and older.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub handlers: BTreeSet<StepId>,
+    /// The waits that are their own undo, so that a rollback always repeats them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub repeated_waits: BTreeSet<StepId>,
     /// The drains for which the playbook itself writes `emptydir=refuse`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing_drains: BTreeSet<StepId>,

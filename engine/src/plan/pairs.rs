@@ -39,6 +39,12 @@ impl Pairs {
         Pairs(all)
     }
 
+    /// Returns whether a step starts or ends a pair.
+    pub(crate) fn contains(&self, plan: &Plan, id: StepId) -> bool {
+        let mut all = self.0.get(plan.owner(id).unwrap_or_default()).into_iter().flatten();
+        all.any(|pair| pair.start == id || pair.end == id)
+    }
+
     /// Returns the pairs around a step: those of its node, and those of the whole run.
     pub(crate) fn around(&self, plan: &Plan, id: StepId) -> Vec<Pair> {
         let mut pairs = Vec::new();

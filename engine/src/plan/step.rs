@@ -53,7 +53,7 @@ pub struct Step {
     pub own_retry: bool,
     /// How to undo the step.
     pub undo: Undo,
-    /// For a restart or a reboot: the changes that it lets take effect. Its undo repeats it, and comes after theirs.
+    /// For a restart, a reboot or a handler: the changes that it lets take effect. Its undo comes after theirs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undo_after: Vec<StepId>,
     /// The facts that must hold before the step, for example `drained(w1)`.

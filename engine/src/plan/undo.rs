@@ -4,7 +4,7 @@ use dsl::program::{Effect, Kind, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use super::{Plan, Step, StepId, Undo, UndoStep, Work};
+use super::{Pairs, Plan, Step, StepId, Undo, UndoStep, Work};
 use crate::claim::{Claim, Name};
 
 /// The claims of a step in an `undo` block, for the laws. [`Step`] describes the fields.
@@ -72,6 +72,11 @@ impl Step {
 }
 
 impl Plan {
+    /// Returns whether the undo of a step repeats it, so that the undos of earlier changes take effect.
+    pub fn repeats_in_rollback(&self, id: StepId) -> bool {
+        !self.step(id).undo_after.is_empty() && !self.handlers.contains(&id)
+    }
+
     /// Returns whether the undo of a step needs the drain and the waits of its lane. kup's other verbs verify their own undos.
     pub fn needs_replay(&self, id: StepId) -> bool {
         let step = self.step(id);
@@ -99,6 +104,20 @@ pub(super) fn is_users(plan: &Plan, step: &Step) -> bool {
         step.kind == Kind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
     let is_script = step.can_change() && plan.scripts.contains_key(&step.action);
     step.is_custom() || step.kind == Kind::Object || restarts_service || is_script
+}
+
+/// Returns the paths that a step backs up, each up to its first wildcard.
+pub(super) fn saved_paths(step: &Step) -> Vec<&str> {
+    let mut paths = Vec::from_iter(step.written_file());
+    if let Some(Value::List(kept)) = step.arg(Role::KeptFiles) {
+        paths.extend(kept.iter().filter_map(|path| path.as_text()?.split(['*', '?', '[']).next()));
+    }
+    paths
+}
+
+/// Returns whether a step is a user's change that neither applies nor surrounds others.
+pub(super) fn is_plain_change(plan: &Plan, pairs: &Pairs, id: StepId) -> bool {
+    plan.needs_replay(id) && plan.step(id).undo_after.is_empty() && !pairs.contains(plan, id)
 }
 
 pub(super) fn has_undo(step: &Step) -> bool {

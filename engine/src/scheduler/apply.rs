@@ -33,7 +33,7 @@
 //! BackingOff   UndoStarted      Undoing
 //! UndoFailed   UndoStarted      Undoing
 //! Skipped      UndoStarted      Undoing              (a user skipped it after it had started)
-//! Undone       UndoStarted      Undoing              (see `early_returns.rs` and `decide/rollback_restarts.rs`)
+//! Undone       UndoStarted      Undoing              (see `early_returns.rs` and `plan/rollback/order.rs`)
 //! Waiting      UndoStarted      Undoing              (a rollback repeats a wait that the run has not reached)
 //! Undone       AttemptStarted   Running(probing)     (a step that failed or gave way, and was undone)
 //! UndoFailed   AttemptStarted   Running(probing)     (a failed step whose undo failed)
@@ -88,7 +88,6 @@ impl State {
         self.out_of_service.add(plan, now, event);
         self.suspects.add(plan, &self.out_of_service, event);
         self.changes.add(plan, event);
-        self.replays.add(plan, event);
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
         self.node_tests.add(plan, event);
@@ -102,6 +101,7 @@ impl State {
             Event::Stopping { .. } => self.mode = Mode::Stopping,
             Event::RollbackStarted { .. } => {
                 self.rollback_started = true;
+                self.replays.start(plan);
                 self.mode = Mode::RollingBack;
                 self.node_rollback = None;
                 self.step_rollback = None;
@@ -176,6 +176,7 @@ impl State {
                 self.attempt_failed(now, *step, failure, *until)
             }
             Event::StepDone { step, changed, value, .. } => {
+                self.replays.done(*step);
                 return self.step_done(plan, now, *step, *changed, value);
             }
             Event::StepFailed { step, failure, .. } => self.step_failed(plan, now, *step, failure),
@@ -191,7 +192,10 @@ impl State {
                 record.undo_attempt = *attempt;
                 record.reason = Reason::default();
             }
-            Event::UndoDone { step } => self.undo_ended(now, *step, StepState::Undone),
+            Event::UndoDone { step } => {
+                self.replays.undone(plan, *step);
+                self.undo_ended(now, *step, StepState::Undone);
+            }
             Event::UndoFailed { step, failure } => {
                 self.note_absence(failure);
                 self.undo_ended(now, *step, StepState::UndoFailed);

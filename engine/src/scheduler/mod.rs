@@ -16,7 +16,6 @@ mod early_returns;
 mod input;
 mod operation;
 mod redo;
-mod replays;
 mod state;
 mod suspects;
 mod timers;
@@ -32,7 +31,8 @@ use dsl::program::Kind;
 use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard};
-use crate::plan::{Gate, Pairs, Plan, ScopeId, StepId};
+use crate::plan::rollback::Analysis;
+use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::adoption::Adopted;
 pub use self::calls::Call;
@@ -81,8 +81,8 @@ pub struct Scheduler {
     lane_steps: HashMap<ScopeId, LaneSteps>,
     /// The wait for applications at the end of each lane that can lend its place.
     last_waits: HashMap<ScopeId, StepId>,
-    /// The pairs of steps such as `drain` and `uncordon`. Only a rollback needs them.
-    pairs: OnceLock<Pairs>,
+    /// The facts about the plan that only a rollback needs.
+    analysis: OnceLock<Analysis>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
     /// For snapshots of earlier processes: their attempt, and how long the run has been paused since, in milliseconds.
@@ -129,8 +129,7 @@ impl Scheduler {
     /// host of etcd stops the undos on the others.
     pub fn set_inventory(&mut self, inventory: &Arc<Inventory>) {
         self.inventory = Some(inventory.clone());
-        let servers = inventory.nodes.values().filter(|node| law::is_server(node));
-        self.servers = servers.map(|node| node.name.clone()).collect();
+        self.servers = law::server_names(inventory);
     }
 
     /// Declares that the driver can read the state of the cluster. Steps that would break a law then wait.

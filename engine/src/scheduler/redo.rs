@@ -6,7 +6,7 @@ use dsl::program::{Effect, Kind};
 use super::state::{Phase, State, StepState};
 use crate::claim::Name;
 use crate::component::versioned;
-use crate::plan::{Plan, StepId, Undo, service};
+use crate::plan::{Plan, StepId, Undo, rollback, service};
 
 impl State {
     /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.
@@ -110,30 +110,19 @@ impl State {
         step.gives.is_none() && (needs_no_undo || !self.step(id).changed)
     }
 
-    /// Returns whether a step is a restart that a rollback need not repeat: the steps before it have changed nothing, or the
-    /// rollback repeats the same restart of a later step.
+    /// Returns whether a step is a restart that a rollback need not repeat.
     pub(super) fn is_needless_restart(&self, plan: &Plan, id: StepId) -> bool {
-        let restart = plan.step(id);
-        // A command of the user runs as often as the playbook says.
-        if restart.undo_after.is_empty() || restart.kind == Kind::Command {
-            return false;
-        }
-
-        let has_worked = |other: StepId| self.step(other).changed || self.step(other).undo_attempt > 0;
-        let is_later_twin = |other: &StepId| {
-            let step = plan.step(*other);
-            let is_newer = *other > id && self.step(*other).end_place > self.step(id).end_place;
-            is_newer && step.undo == restart.undo && plan.drain_around(*other) == plan.drain_around(id)
-        };
-        !restart.undo_after.iter().copied().any(has_worked)
-            || plan.steps_beside(id).filter(is_later_twin).any(has_worked)
+        rollback::is_needless_restart(plan, id, self.step(id).end_place, |other| {
+            let record = self.step(other);
+            (record.changed || record.undo_attempt > 0).then_some(record.end_place)
+        })
     }
 
     /// Returns whether a restart need not be repeated if only its own lane is undone.
     pub(super) fn is_needless_in_lane(&self, plan: &Plan, id: StepId) -> bool {
         let restart = plan.step(id);
         let is_in_lane = |change: &StepId| plan.lane_or_stage(*change) == plan.lane_or_stage(id);
-        let is_for_other_lanes = !restart.undo_after.is_empty() && !restart.undo_after.iter().any(is_in_lane);
+        let is_for_other_lanes = plan.repeats_in_rollback(id) && !restart.undo_after.iter().any(is_in_lane);
         (is_for_other_lanes && restart.kind != Kind::Command) || self.is_needless_restart(plan, id)
     }
 

@@ -9,7 +9,6 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
 use super::changes::Changes;
 use super::early_returns::EarlyReturns;
-use super::replays::Replays;
 use super::suspects::Suspects;
 use crate::applications::Notes;
 use crate::check::UnfinishedChange;
@@ -17,6 +16,7 @@ use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::law::OutOfService;
 use crate::node_test;
+use crate::plan::rollback::Replays;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
 use crate::problem::{Accepted, Failure, Reason};
 use crate::retry::Tries;

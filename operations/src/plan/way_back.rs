@@ -100,7 +100,10 @@ impl Afterwards<'_> {
         } else {
             format!("until {}{at}", until(plan, &ends))
         };
-        let without_undo = plan.steps.iter().filter(|step| step.changes() && step.allows(Law::UndoOrSaySo));
+        let without_undo = plan
+            .steps
+            .iter()
+            .filter(|step| step.changes() && step.undo == Undo::Nothing && step.allows(Law::UndoOrSaySo));
         let loses = match without_undo.count() {
             0 => String::new(),
             steps => format!("it does not undo {} with `allow no-undo`", count(steps, "step")),

@@ -215,6 +215,8 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         unmatched: vec![],
         spare: Vec::new(),
         triggers: Vec::new(),
+        handlers: Default::default(),
+        repeated_waits: Default::default(),
         refusing_drains: Default::default(),
         around_finished_lanes: Default::default(),
         wrapped_lanes: Vec::new(),

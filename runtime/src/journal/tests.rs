@@ -134,6 +134,8 @@ pub(crate) fn plan() -> Plan {
         unmatched: vec![],
         spare: Vec::new(),
         triggers: Vec::new(),
+        handlers: Default::default(),
+        repeated_waits: Default::default(),
         refusing_drains: Default::default(),
         around_finished_lanes: Default::default(),
         wrapped_lanes: Vec::new(),

@@ -1,52 +1,104 @@
-//! The plan of a rollback: the steps that it undoes on each node.
+//! Prints the plan of a rollback: its steps in order, and the steps that it omits.
 
-use indexmap::{IndexMap, IndexSet};
+use dsl::program::OnFailure;
+use engine::law::{expected_rollback, expected_worker_rollback};
+use engine::plan::rollback::RollbackStep;
+use engine::plan::{Plan, StepId, Undo, names, service};
+use indexmap::IndexSet;
+use operations::one_line;
+use operations::plan::laws::is_shipped;
 use operations::record::run_record::RunRecord;
-use operations::wording::count;
 
+use super::PlanView;
 use super::node_kinds::text_of;
-use super::summary::with_names;
+use super::section::Line;
+use super::summary::Depth;
 use crate::layout::Layout;
-use crate::style::{BOLD, RESET};
 
-/// How many groups of nodes the plan has. It counts the others.
-const MOST_GROUPS: usize = 5;
+/// How many rows of the rollback the summary of a plan shows.
+const SUMMARY_ROWS: usize = 4;
 
-/// The most columns for the names of a group.
-const NAMES_WIDTH: usize = 24;
+/// Returns what the rollback of a run, or of one node, will do.
+pub(crate) fn undos(layout: Layout, saved: &RunRecord, node: Option<&str>) -> String {
+    let steps = saved.scheduler().rollback_plan(&saved.stored.inventory, node);
+    let has_work = steps.iter().any(|step| step.executed().is_some());
+    let mut text =
+        if has_work { "The rollback will run these steps:\n" } else { "The run has no steps to undo." }
+            .to_string();
+    for row in rows(saved.plan(), &steps) {
+        text += &format!("\n{}", layout.line(&format!("  {}", one_line(&row))));
+    }
+    text
+}
 
-/// Returns a row for all nodes that undo the same steps, in the order of the rollback.
-pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
-    let plan = saved.plan();
-    let scheduler = saved.scheduler();
-    let mut ids: Vec<_> = plan.ids().filter(|id| scheduler.can_undo(*id)).collect();
-    ids.reverse();
-    if ids.is_empty() {
-        return "The run has no steps to undo.".to_string();
+impl PlanView<'_> {
+    /// Returns the expected rollback of a user's playbook, and what its `on failure` does past the point of no return.
+    pub(super) fn rollback_lines(&self, depth: Depth) -> Vec<Line> {
+        let plan = &self.planned.plan;
+        let inventory = &self.planned.session.inventory;
+        let mut all = Vec::new();
+        if !is_shipped(&self.request.sources) && plan.ids().any(|id| plan.needs_replay(id)) {
+            all = rows(plan, &expected_rollback(plan, inventory));
+        }
+        if depth == Depth::Summary && all.len() > SUMMARY_ROWS {
+            all.truncate(SUMMARY_ROWS - 1);
+            all.push("use `--steps` to list the rest".to_string());
+        }
+        let mut lines: Vec<Line> = all.iter().map(|row| Line::below(row)).collect();
+
+        if plan.on_failure == OnFailure::Rollback {
+            let worker = rows(plan, &expected_worker_rollback(plan, inventory));
+            if !worker.is_empty() {
+                lines.push(Line::of("past that point, `on failure` rolls back only the failed workers and pauses, for example:"));
+                lines.extend(worker.iter().map(|row| Line::below(row)));
+            }
+        }
+        lines
+    }
+}
+
+/// Returns a row for each visit of a node. Consecutive nodes with the same steps share one.
+fn rows(plan: &Plan, steps: &[RollbackStep]) -> Vec<String> {
+    let mut visits: Vec<(&str, Vec<String>)> = Vec::new();
+    let mut omitted = IndexSet::new();
+    for step in steps.iter().copied() {
+        let (id, text) = match step {
+            RollbackStep::Drain(id) => (id, name(plan, id)),
+            RollbackStep::Undo(id) => (id, undo_text(plan, id)),
+            RollbackStep::Repeat(id) => (id, format!("repeat {}", name(plan, id))),
+            RollbackStep::Omit(id, omission) => {
+                omitted.insert(format!("omit {}: {}", name(plan, id), omission.reason()));
+                continue;
+            }
+        };
+
+        let node = plan.owner(id).unwrap_or("cluster");
+        match visits.last_mut() {
+            Some((last, texts)) if *last == node => texts.push(text),
+            _ => visits.push((node, vec![text])),
+        }
     }
 
-    // Collect the steps of each node, and then the nodes that have the same steps.
-    let mut steps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
-    for id in &ids {
-        let node = plan.subject(*id).unwrap_or_default();
-        steps_of.entry(node).or_default().insert(text_of(plan.step(*id), node));
-    }
-
-    let mut nodes_of: IndexMap<Vec<String>, Vec<String>> = IndexMap::new();
-    for (node, steps) in steps_of {
-        let name = if node.is_empty() { "cluster" } else { node };
-        nodes_of.entry(Vec::from_iter(steps)).or_default().push(name.to_string());
-    }
-
-    // The nodes of a group get one row of the screen, and its steps up to two.
     let mut rows = Vec::new();
-    for (steps, nodes) in nodes_of.iter().take(MOST_GROUPS) {
-        let nodes = with_names(layout, layout.width().saturating_sub(NAMES_WIDTH), "", nodes, 1);
-        rows.push([format!("{BOLD}{nodes}{RESET}"), with_names(layout, NAMES_WIDTH + 4, "", steps, 2)]);
+    for group in visits.chunk_by(|a, b| a.1 == b.1) {
+        let nodes: Vec<&str> = group.iter().map(|(node, _)| *node).collect();
+        rows.push(format!("{}: {}", names(&nodes), group[0].1.join(", ")));
     }
-    let others: usize = nodes_of.values().skip(MOST_GROUPS).map(Vec::len).sum();
-    if others > 0 {
-        rows.push([count(others, "more node"), String::new()]);
+    rows.extend(omitted);
+    rows
+}
+
+fn name(plan: &Plan, id: StepId) -> String {
+    text_of(plan.step(id), plan.owner(id).unwrap_or_default())
+}
+
+fn undo_text(plan: &Plan, id: StepId) -> String {
+    let step = plan.step(id);
+    if step.undo == Undo::Itself && service::kept_out(step).is_some() {
+        return format!("undo {} (uncordon)", name(plan, id));
     }
-    format!("The rollback will undo {}:\n\n{}", count(ids.len(), "step"), layout.table("  ", &rows, 1))
+    match step.undo.steps() {
+        [undo] if service::returned(step).is_some() && undo.drained_node().is_some() => undo.action.clone(),
+        _ => format!("undo {}", name(plan, id)),
+    }
 }

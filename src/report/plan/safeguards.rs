@@ -61,6 +61,11 @@ fn after_a_failure(plan: &Plan) -> String {
              canary or a control plane node fails.",
             count(most as usize, "failed worker")
         ),
+        OnFailure::Rollback if !plan.ends_of_way_back().is_empty() => {
+            "If a step still fails after its retries, kup rolls the run back. Past the point of no return, it \
+             rolls back only the failed workers whose changes can all be undone, and pauses."
+                .to_string()
+        }
         OnFailure::Rollback => "If a step still fails after its retries, kup rolls the run back.".to_string(),
         OnFailure::Abort => {
             "If a step still fails after its retries, kup aborts the run without undoing anything."

@@ -242,6 +242,7 @@ impl PlanView<'_> {
             head += &format!("; {}", first.loses);
         }
         let mut section = Section::new("Rollback", "way back", one_line(&head));
+        section.lines = self.rollback_lines(depth);
 
         if depth < Depth::Details {
             if !later.iter().any(|phase| phase.command.is_some()) {

@@ -135,5 +135,8 @@ fn a_rollback_shows_what_it_undoes_before_it_asks() {
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup rollback") else { return };
     let screen = before_question(&terminal);
-    assert!(screen.contains("The rollback will undo 2 steps:\n\n  w2, w1  cordon\n"), "{screen}");
+    assert!(
+        screen.contains("The rollback will run these steps:\n\n  w2, w1: undo cordon (uncordon)\n"),
+        "{screen}"
+    );
 }

@@ -2,15 +2,15 @@
 
 use crate::support::Kup;
 
-const FILE: &str = r#"write file "/etc/a" text="new""#;
+pub(super) const FILE: &str = r#"write file "/etc/a" text="new""#;
 const MANIFEST: &str = r#"run command "sed -i '/^    - kube-apiserver$/a\\    - --audit-log-path=-' /etc/kubernetes/manifests/kube-apiserver.yaml" keeps="/etc/kubernetes/manifests/kube-apiserver.yaml""#;
 
-fn each(set: &str, steps: &[&str]) -> String {
+pub(super) fn each(set: &str, steps: &[&str]) -> String {
     format!("each node in {set} {{\n{}\n}}", steps.join("\n"))
 }
 
 /// Runs a playbook with these stages.
-fn run(sim: &str, stages: &[&str], exit: i32) -> Kup {
+pub(super) fn run(sim: &str, stages: &[&str], exit: i32) -> Kup {
     let mut text = "playbook \"P\"\n".to_string();
     for (index, stage) in stages.iter().enumerate() {
         text.push_str(&format!("stage s{index} {{\n{stage}\n}}\n"));
@@ -21,7 +21,7 @@ fn run(sim: &str, stages: &[&str], exit: i32) -> Kup {
 }
 
 /// Rolls back, and returns the keys of the undone steps.
-fn roll_back(kup: &Kup, exit: i32) -> String {
+pub(super) fn roll_back(kup: &Kup, exit: i32) -> String {
     let events = kup.run("rollback --yes --json").exits(exit).json();
     let undone = events.iter().filter(|event| event["type"] == "undo_done");
     undone.map(|event| event["step"].as_str().unwrap()).collect::<Vec<_>>().join(" ")

@@ -13,5 +13,6 @@ mod open_upgrade;
 mod repeated_command;
 pub(super) mod resume_settings;
 mod rollback;
+mod rollback_plan;
 mod undo_again;
 mod way_back;

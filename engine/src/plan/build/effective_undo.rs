@@ -4,38 +4,23 @@
 
 use std::collections::HashMap;
 
-use dsl::program::{Kind, Role};
+use dsl::program::{Kind, Property, Role};
 use dsl::value::Value;
 
 use crate::claim::Name;
+use crate::plan::rollback::commands::reloads;
+use crate::plan::rollback::follows_restart_outside_nodes;
 use crate::plan::undo::{does_the_same, has_undo, is_users};
 use crate::plan::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
 
-/// Words of commands that load the current configuration.
-const RESTART_VERBS: &[&str] = &[
-    "restart",
-    "reload",
-    "daemon-reload",
-    "daemon-reexec",
-    "try-restart",
-    "reload-or-restart",
-    "try-reload-or-restart",
-    "--reload",
-    "--reload-rules",
-    "-HUP",
-    "update-grub",
-    "grub2-mkconfig",
-    "update-initramfs",
-    "update-ca-certificates",
-    "update-ca-trust",
-    "ldconfig",
-];
-
-/// Words of commands that only check something before or after a restart.
-const CHECK_VERBS: &[&str] = &["status", "is-active", "configtest", "validate", "--check", "--test"];
-
 /// Adds these undos to a plan.
 pub(super) fn pass(plan: &mut Plan) {
+    for id in plan.ids() {
+        if plan.step(id).arg(Role::Interval).is_some() && is_own_undo(plan.step(id)) {
+            plan.steps[id.0 as usize].undo = Undo::Nothing;
+            plan.repeated_waits.insert(id);
+        }
+    }
     if !plan.steps.iter().any(|step| is_users(plan, step)) {
         return;
     }
@@ -45,17 +30,27 @@ pub(super) fn pass(plan: &mut Plan) {
     for id in plan.ids().filter(|id| is_restart(plan.step(*id))) {
         restarts.push((id, index.changes_before(id)));
     }
+    let pairs = index.pairs;
     for (id, changes) in restarts {
         repeat_restart(plan, id, changes);
     }
+    super::handlers::pass(plan, &pairs);
 
     for id in plan.ids() {
+        // Only the workload of a repeated restart is known to exist after the undo.
+        if plan.step(id).has(Property::AwaitsRollout) && follows_restart_outside_nodes(plan, id) {
+            plan.steps[id.0 as usize].kind = Kind::Wait;
+        }
         if plan.step(id).undo == Undo::Nothing
             && let Some(way_out) = way_out_around_changes(plan, id)
         {
             plan.steps[id.0 as usize].undo = Undo::Steps(vec![copy(plan.step(way_out))]);
         }
     }
+}
+
+fn is_own_undo(step: &Step) -> bool {
+    matches!(step.undo.steps(), [undo] if does_the_same(undo, step))
 }
 
 fn is_reboot(step: &Step) -> bool {
@@ -65,37 +60,14 @@ fn is_reboot(step: &Step) -> bool {
 /// Returns whether a step only lets earlier changes take effect. A command that is its own undo does this too, such as `update-grub`.
 fn is_restart(step: &Step) -> bool {
     match &step.undo {
-        Undo::Nothing if step.kind == Kind::Command => {
-            step.text_arg(Role::Command).is_some_and(only_restarts)
-        }
+        Undo::Nothing if step.kind == Kind::Command => reloads(step.text_arg(Role::Command)),
         Undo::Nothing => step.kind == Kind::Restart || is_reboot(step),
-        Undo::Steps(steps) => matches!(steps.as_slice(), [undo] if does_the_same(undo, step)),
+        Undo::Steps(steps) => {
+            let undo_reloads = steps.iter().all(|undo| reloads(undo.text_arg(Role::Command)));
+            is_own_undo(step) || (undo_reloads && reloads(step.text_arg(Role::Command)))
+        }
         Undo::Itself | Undo::OneWay(_) => false,
     }
-}
-
-/// Returns whether a command line without an undo is safe to repeat, such as `systemctl daemon-reload && systemctl restart app`.
-fn only_restarts(line: &str) -> bool {
-    let mut restarts = false;
-    for command in line.replace("2>&1", "").split(['&', '|', ';', '\n']) {
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let Some(program) = words.first().and_then(|path| path.rsplit('/').next()) else { continue };
-        let is_verb = |word: &&str| RESTART_VERBS.contains(word);
-
-        let applies =
-            matches!((program, &words[1..]), ("sysctl", ["--system" | "-p", ..]) | ("netplan", ["apply"]));
-        let checks = matches!(
-            (program, &words[1..]),
-            ("sleep" | "true" | "test", _) | ("haproxy", ["-c", ..]) | (_, ["-t"])
-        );
-
-        if applies || words.iter().any(is_verb) || program.split(['-', '_', '.']).any(|part| is_verb(&part)) {
-            restarts = true;
-        } else if !checks && !words.iter().any(|word| CHECK_VERBS.contains(word)) {
-            return false;
-        }
-    }
-    restarts
 }
 
 fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {
@@ -181,6 +153,14 @@ impl<'p> Index<'p> {
             changes.extend(self.shared.iter().copied().filter(is_followed));
         } else {
             changes.extend(self.changes.values().flatten().copied().filter(is_followed));
+        }
+        // The same holds for the elements of a list, such as namespaces.
+        let unit = plan.rollback_unit(id);
+        if let Some(each) = plan.each_of(unit)
+            && plan.node_of(unit).is_none()
+            && changes.iter().any(|change| plan.rollback_unit(*change) == unit)
+        {
+            changes.retain(|change| plan.common_scope(*change, id) != Some(each));
         }
         changes.sort();
         changes.dedup();
@@ -269,24 +249,4 @@ fn copy(step: &Step) -> UndoStep {
     } = repeated;
     let claims = UndoClaims { kind, effect, needs, ensures, follows, ends, allow };
     UndoStep { action, traits, text, args, later, node, long, timeout, retry, claims: Some(claims) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::only_restarts;
-
-    #[test]
-    fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
-        for line in ["sysctl --system >/dev/null 2>&1", "nginx -t && systemctl reload nginx", "update-grub"] {
-            assert!(only_restarts(line), "{line}");
-        }
-        for line in [
-            "rm -r /data && systemctl restart db",
-            "sysctl -w a=1",
-            "nginx -t",
-            "docker run --restart=always a",
-        ] {
-            assert!(!only_restarts(line), "{line}");
-        }
-    }
 }

@@ -8,6 +8,7 @@ mod edges;
 mod effective_undo;
 mod effects;
 mod expand;
+mod handlers;
 mod hooks;
 mod missing_facts;
 mod node_settings;

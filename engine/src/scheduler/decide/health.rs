@@ -125,7 +125,7 @@ impl Scheduler {
             let step = plan.step(*id);
             let is_on_node = step.node.as_deref() == service::kept_out(plan.step(drain));
             if plan.lane_or_stage(*id) == lane && is_on_node {
-                return !plan.takes_out(*id);
+                return !plan.takes_out(*id) && !step.is_wait();
             }
             let is_shared =
                 plan.owner(*id).is_none() && (step.kind == Kind::Object || !step.undo_after.is_empty());

@@ -176,7 +176,11 @@ impl Scheduler {
 
     /// Continues after the last running step has ended.
     pub(super) fn stopped(&mut self) {
-        if self.continue_node_rollback() || self.continue_step_rollback() || self.restore_servers() {
+        if self.continue_node_rollback()
+            || self.continue_step_rollback()
+            || self.restore_servers()
+            || self.roll_back_failed_worker()
+        {
             return;
         }
 

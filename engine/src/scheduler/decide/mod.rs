@@ -26,8 +26,7 @@ mod outdated;
 mod overlap;
 mod redo;
 mod restore;
-mod rollback_restarts;
-mod rollback_waits;
+mod rollback_plan;
 mod soak;
 mod step_rollback;
 mod stopping;
@@ -86,6 +85,8 @@ pub(super) struct ActiveRun {
     rollback: RollbackQueue,
     /// Whether this queue has the steps of the node that goes back.
     has_queued_node: bool,
+    /// The nodes that this process has started to roll back alone.
+    handled_workers: Vec<String>,
     /// Whether this process has started to undo the add-on that goes back alone.
     has_undone_step: bool,
     restores: Restores,

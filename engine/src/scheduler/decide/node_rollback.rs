@@ -1,5 +1,8 @@
 //! Rolls back one node: undoes its last lane, back to the last step that has no undo. The run first lets its running steps
 //! finish, and pauses afterwards. A resumed run does the undone steps again, unless a user leaves the node out.
+//!
+//! Past the point of no return, `on failure { rollback }` does this for each failed worker. Its request stays in the journal until
+//! the run pauses, so the next process continues after a crash.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use crate::stop::{Stop, StopCause};
 impl Scheduler {
     /// Returns whether a rollback of this node can start or continue.
     pub fn can_roll_back_node(&self, node: &str) -> bool {
-        if self.state.goes_back() {
+        if self.state.goes_back() && !self.rolls_back_workers() {
             return false;
         }
         if let Some(other) = self.node_in_rollback() {
@@ -137,14 +140,77 @@ impl Scheduler {
         }
         let is_stopping = self.run.active && self.state.mode == Mode::Stopping;
 
-        if self.state.node_rollback.is_none()
-            && let Some(change) = self.last_change_of(&node)
-        {
-            let scope = self.plan.lane_or_stage(change);
-            self.emit(Event::NodeRollbackStarted { node, scope, by: by.clone(), why: why.clone() });
+        if self.state.node_rollback.is_none() {
+            self.start_node_rollback(node, by.clone(), why.clone());
         }
         if !is_stopping {
             self.stop_for_node_rollback(by, why);
+        }
+    }
+
+    pub(super) fn lane_to_roll_back(&self, node: &str) -> Option<ScopeId> {
+        Some(self.plan.lane_or_stage(self.last_change_of(node)?))
+    }
+
+    fn start_node_rollback(&mut self, node: String, by: String, why: String) {
+        if let Some(scope) = self.lane_to_roll_back(&node) {
+            self.emit(Event::NodeRollbackStarted { node, scope, by, why });
+            self.warn_of_omissions();
+        }
+    }
+
+    /// Returns whether `on failure` asks for a rollback that only single workers can still have.
+    fn rolls_back_workers(&self) -> bool {
+        matches!(self.run.after_stop, AfterStop::Rollback { is_automatic: true, .. })
+            && self.inventory.is_some()
+            && self.point_of_no_return().is_some()
+    }
+
+    /// Starts the rollback of the next failed worker. Returns false if the run need not wait for one.
+    pub(super) fn roll_back_failed_worker(&mut self) -> bool {
+        let AfterStop::Rollback { by, why, .. } = self.run.after_stop.clone() else { return false };
+        // After an incomplete rollback, no other node is drained.
+        while self.rolls_back_workers() && self.run.interrupts == 0 && self.incomplete_worker().is_none() {
+            let mut failed = self.failed_nodes_that_can_go_back().into_iter();
+            let Some(node) = failed.find(|node| self.can_roll_back_unattended(node)).map(str::to_string)
+            else {
+                break;
+            };
+
+            self.start_node_rollback(node, by.clone(), why.clone());
+            if self.continue_node_rollback() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// A node that would keep a change without an undo must not return to service unless a user decides so.
+    fn can_roll_back_unattended(&self, node: &str) -> bool {
+        !self.servers.contains(node)
+            && !self.state.absent_nodes.contains(node)
+            && !self.run.handled_workers.iter().any(|handled| handled == node)
+            && self.end_of_way_back_of(node).is_none()
+            && self.last_change_of(node).is_some_and(|change| {
+                // A later upgrade of the control plane may depend on the worker's new version.
+                let mut later = self.plan.ids().filter(|id| *id > change && self.has_changed(*id));
+                !later.any(|id| matches!(self.plan.step(id).undo, Undo::OneWay(_)))
+            })
+    }
+
+    fn incomplete_worker(&self) -> Option<&str> {
+        let rolled_back = self.rolled_back_nodes();
+        self.run.handled_workers.iter().map(String::as_str).find(|node| !rolled_back.contains(node))
+    }
+
+    /// Describes what `on failure` has undone past the point of no return.
+    pub(super) fn result_of_worker_rollbacks(&self) -> String {
+        if let Some(node) = self.incomplete_worker() {
+            return format!("the rollback of {node} is incomplete");
+        }
+        match self.rolled_back_nodes().as_slice() {
+            [] => "nothing was undone".to_string(),
+            nodes => format!("kup rolled back only {}", nodes.join(", ")),
         }
     }
 
@@ -167,7 +233,7 @@ impl Scheduler {
     pub(super) fn continue_node_rollback(&mut self) -> bool {
         let Some(node) = self.node_in_rollback().map(str::to_string) else { return false };
         // An interrupt, or a rollback of the whole run, takes precedence.
-        if self.run.interrupts > 0 || self.state.goes_back() {
+        if self.run.interrupts > 0 || (self.state.goes_back() && !self.rolls_back_workers()) {
             return false;
         }
 
@@ -176,7 +242,8 @@ impl Scheduler {
         if !self.run.has_queued_node {
             self.run.has_queued_node = true;
             self.set_pause_reason(self.unfinished_node_rollback());
-            self.queue_undos(self.undos_of_node(&node));
+            self.run.handled_workers.push(node.clone());
+            self.queue_rollback();
         }
         if self.start_next_undo() {
             return true;

@@ -1,10 +1,8 @@
-//! Undoes steps. A step that failed for good is undone at once, whatever the run does next. A rollback undoes
-//! the rest, in the reverse of the order in which the steps ended, lane by lane: it finishes one node before it
-//! starts with the next. It undoes one step at a time. After a failed undo, it drains no other node, unless a user has
-//! left out the node of the failed undo. After a failed undo on a control plane node, it changes no other one.
+//! Undoes steps. A step that failed for good is undone at once, whatever the run does next. A rollback executes its plan, one
+//! step at a time. After a failed undo, it drains no other node, unless a user has left out the node of the failed undo. After a
+//! failed undo on a control plane node, it changes no other one.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 
 use dsl::program::{Effect, Kind};
 use dsl::value::Value;
@@ -15,6 +13,7 @@ use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
 use crate::exceptions::KUP;
 use crate::law::{self, OutOfService};
+use crate::plan::rollback::Progress;
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};
 use crate::problem::{Class, Failure};
 use crate::retry::{self, Tries};
@@ -29,9 +28,7 @@ pub(super) struct RollbackQueue {
     pub(super) next: VecDeque<StepId>,
     /// The steps whose undo has failed, and those that must stay because the control plane has such a step.
     pub(super) not_undone: Vec<StepId>,
-    /// The waits that this process does not repeat.
-    pub(super) ignored_waits: HashSet<StepId>,
-    /// The restarts that it has queued a second time.
+    /// The restarts that this process has queued a second time.
     pub(super) repeated: HashSet<StepId>,
     /// The undos that it has moved to the front. Each moves only once, so two servers cannot give way to each other forever.
     preferred: HashSet<StepId>,
@@ -61,7 +58,8 @@ impl Scheduler {
     pub(super) fn start_rollback(&mut self, by: String, why: String) {
         if let Some((id, why)) = self.point_of_no_return() {
             let key = &self.plan.step(id).key;
-            let reason = format!("cannot roll back past `{key}`: {why}; nothing was undone");
+            let reason =
+                format!("cannot roll back past `{key}`: {why}; {}", self.result_of_worker_rollbacks());
             return self.pause(reason);
         }
 
@@ -69,7 +67,7 @@ impl Scheduler {
         self.run.interrupts = 0;
         self.run.signals = 0;
         self.emit(Event::RollbackStarted { by, why });
-        self.warn_of_unrepeated_commands();
+        self.warn_of_omissions();
         self.queue_rollback();
         self.undo_next();
     }
@@ -81,41 +79,6 @@ impl Scheduler {
         self.queue_rollback();
     }
 
-    /// Finds the steps to undo, and sorts them.
-    fn queue_rollback(&mut self) {
-        // Without the undone steps, the order could change when a rollback is resumed. It would then start with another node,
-        // although the last one is still drained.
-        let counts = |id: &StepId| self.can_undo(*id) || self.state.step(*id).state == StepState::Undone;
-        self.queue_undos(self.plan.ids().filter(counts).collect());
-    }
-
-    /// Sorts steps for a rollback, and queues those that can be undone.
-    pub(super) fn queue_undos(&mut self, mut ids: Vec<StepId>) {
-        // These drains need another undo, because the undo of a later step repeats them.
-        let undos = ids.iter().filter(|id| self.can_undo(**id));
-        let repeated: BTreeSet<StepId> =
-            undos.filter_map(|id| self.state.early_return_around(&self.plan, *id)).collect();
-        ids.retain(|id| !repeated.contains(id));
-        ids.extend(&repeated);
-
-        self.run.undos.clear();
-        self.run.rollback = RollbackQueue::default();
-
-        let mut next = self.in_rollback_order(ids);
-        next.retain(|id| self.can_undo(*id) || repeated.contains(id));
-        self.run.rollback.next = next;
-    }
-
-    fn in_rollback_order(&self, ids: Vec<StepId>) -> VecDeque<StepId> {
-        let mut steps: Vec<(StepId, u32)> = Vec::new();
-        for id in ids.into_iter().filter(|id| !self.plan.step(*id).is_wait()) {
-            // A step that never ended counts as the newest.
-            let place = self.state.step(id).end_place;
-            steps.push((id, if place == 0 { u32::MAX } else { place }));
-        }
-        self.place_restarts(&newest_first(&self.plan, steps)).into()
-    }
-
     /// Starts the next undo of the rollback, or ends the rollback.
     pub(super) fn undo_next(&mut self) {
         if !self.run.undos.is_empty() || self.start_next_undo() {
@@ -124,8 +87,7 @@ impl Scheduler {
 
         let is_left_out = |id: &StepId| self.state.left_out_node(&self.plan, *id).is_some();
         if self.run.rollback.not_undone.iter().all(is_left_out) {
-            let again = self.outdated_restarts();
-            self.run.rollback.next = self.in_rollback_order(again);
+            self.queue_next_round();
             if self.start_next_undo() {
                 return;
             }
@@ -153,8 +115,11 @@ impl Scheduler {
 
         let queue = &mut self.run.rollback;
         let is_its = |id: &StepId| plan.owner(*id) == Some(broken);
-        let Some(first) = queue.next.iter().position(is_its) else { return false };
-        let count = queue.next.iter().skip(first).take_while(|id| is_its(id)).count();
+        let Some(first) = queue.next.iter().position(|id| is_its(id) && !plan.step(*id).is_wait()) else {
+            return false;
+        };
+        let count =
+            queue.next.iter().skip(first).take_while(|id| is_its(id) || plan.step(**id).is_wait()).count();
         let may_repair = queue.next.range(first..first + count).any(|id| plan.needs_replay(*id));
         if !may_repair || !queue.preferred.insert(queue.next[first]) {
             return false;
@@ -168,12 +133,14 @@ impl Scheduler {
 
     /// Starts the next wait or undo of the queue. Returns false if none is left that may start.
     pub(super) fn start_next_undo(&mut self) -> bool {
-        if let Some(wait) = self.next_wait() {
-            self.undo_step(wait, false);
-            return true;
-        }
-
         while let Some(id) = self.run.rollback.next.pop_front() {
+            if self.plan.step(id).is_wait() {
+                if self.start_repeated_wait(id) {
+                    return true;
+                }
+                continue;
+            }
+
             let not_undone = &self.run.rollback.not_undone;
             if not_undone.iter().any(|failed| self.holds_back(*failed, id)) {
                 continue;
@@ -233,7 +200,9 @@ impl Scheduler {
         // A node that has not come back from its restart is as much out of service as a cordoned one.
         if plan.step(failed).is_wait() || !plan.step(failed).undo_after.is_empty() {
             let out = &self.state.out_of_service;
-            next.retain(|id| plan.owner(*id).is_some_and(|node| out.is_kept_out(node)));
+            next.retain(|id| {
+                plan.step(*id).is_wait() || plan.owner(*id).is_some_and(|node| out.is_kept_out(node))
+            });
         }
 
         let drains =
@@ -248,9 +217,13 @@ impl Scheduler {
             return;
         }
 
+        // A restart has nothing to undo. If a rollback follows, it undoes a handler after its trigger.
+        let rollback_follows = self.state.goes_back() && self.point_of_no_return().is_none();
+        if self.plan.repeats_in_rollback(step) || (self.plan.handlers.contains(&step) && rollback_follows) {
+            return;
+        }
         // The first interrupt lets running steps finish, and that includes this undo.
-        // A restart has nothing of its own to undo.
-        if self.run.interrupts <= 1 && self.can_undo(step) && self.plan.step(step).undo_after.is_empty() {
+        if self.run.interrupts <= 1 && self.can_undo(step) {
             self.undo_step(step, false);
         }
     }
@@ -314,7 +287,7 @@ impl Scheduler {
     }
 
     /// Returns the drain that the undo of a step needs.
-    fn drain_before_undo(&self, id: StepId) -> Option<StepId> {
+    pub(super) fn drain_before_undo(&self, id: StepId) -> Option<StepId> {
         let returned =
             self.state.early_return_around(&self.plan, id).filter(|drain| self.has_changed(*drain));
         let node = match returned {
@@ -464,27 +437,6 @@ fn undo_would_drain(step: &Step, out: &OutOfService) -> bool {
         .or_else(|| law::undo_needs_drained(step));
     // If the run has not uncordoned the node yet, the undo does this.
     node.is_some_and(|node| !out.is_kept_out(node))
-}
-
-/// Sorts steps for a rollback by the place at which they ended. Within each scope, the element that ended last is
-/// undone first and completely. So lanes are not mixed, and a step is undone only after the steps that depend on it.
-fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> Vec<StepId> {
-    // The newest end within each scope; 0 if the scope contains none of the steps.
-    let mut newest = vec![0; plan.scopes.len()];
-    for (id, ended) in &steps {
-        for scope in plan.around(plan.step(*id).scope) {
-            newest[scope.0 as usize] = (*ended).max(newest[scope.0 as usize]);
-        }
-    }
-
-    steps.sort_by_cached_key(|(id, ended)| {
-        // The path from the playbook down to the step. Each element holds its end and its id.
-        let around = plan.around(plan.step(*id).scope).map(|scope| (newest[scope.0 as usize], scope.0));
-        let mut path: Vec<(u32, u32)> = std::iter::once((*ended, id.0)).chain(around).collect();
-        path.reverse();
-        Reverse(path)
-    });
-    steps.into_iter().map(|(id, _)| id).collect()
 }
 
 /// Returns whether `later` may depend on `earlier`. Steps in different lanes do not depend on each other.

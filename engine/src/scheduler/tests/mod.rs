@@ -238,6 +238,8 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
         plan: Plan {
             spare: Vec::new(),
             triggers: Vec::new(),
+            handlers: Default::default(),
+            repeated_waits: Default::default(),
             refusing_drains: Default::default(),
             around_finished_lanes: Default::default(),
             wrapped_lanes: Vec::new(),

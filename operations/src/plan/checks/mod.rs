@@ -14,6 +14,7 @@ pub(super) mod needs;
 mod outages;
 mod pace;
 mod repeats;
+mod rollback;
 pub mod snapshots;
 mod steps;
 
@@ -43,6 +44,7 @@ const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
     steps::rehearsal,
     logins::stored_as_plain_text,
     commands::warnings,
+    rollback::omissions,
     snapshots::warning,
     steps::unsendable,
 ];

@@ -1,0 +1,175 @@
+//! The rollback that a plan expects: that of a run whose work has succeeded up to its point of no return.
+
+use std::collections::{HashMap, HashSet};
+
+use petgraph::algo::toposort;
+
+use super::{server_names, undo_needs_drained};
+use crate::inventory::Inventory;
+use crate::plan::rollback::{
+    Analysis, Planner, Progress, Replays, RollbackStep, StepProgress, Undos, is_needless_restart,
+};
+use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, Work, service};
+
+/// Returns the rollback of the whole run.
+pub fn expected_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep> {
+    rollback_after(plan, inventory, &undoable(plan), None)
+}
+
+/// Returns the rollback of one worker past the point of no return. It is empty unless a worker's whole lane can be undone there.
+pub fn expected_worker_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep> {
+    let is_final = |id: &StepId| plan.step(*id).changes() && matches!(plan.step(*id).undo, Undo::OneWay(_));
+    let Some(end) = plan.ids().find(is_final) else { return Vec::new() };
+
+    let servers = server_names(inventory);
+    for id in
+        plan.ids().filter(|id| *id > end && plan.step(*id).changes() && plan.step(*id).undo != Undo::Nothing)
+    {
+        let lane = plan.lane_or_stage(id);
+        if plan.node_of(lane).is_none_or(|node| servers.contains(node)) {
+            continue;
+        }
+        let changes: Vec<StepId> = plan.steps_beside(id).filter(|id| plan.step(*id).changes()).collect();
+        if !changes.iter().any(is_final) {
+            return rollback_after(plan, inventory, &changes, Some(lane));
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the changes of a run in the order of its rollback. One that the rollback passes over comes before its predecessor's undo.
+pub(super) fn in_rollback_order(plan: &Plan, inventory: &Inventory, changes: &[StepId]) -> Vec<StepId> {
+    let steps = rollback_after(plan, inventory, changes, None).into_iter();
+    let undos: Vec<StepId> =
+        steps.filter_map(RollbackStep::executed).filter(|id| plan.step(*id).can_change()).collect();
+    let is_undone: HashSet<StepId> = undos.iter().copied().collect();
+
+    let mut passed = Vec::new();
+    let mut passed_before = HashMap::new();
+    for id in changes.iter().rev().copied() {
+        if !is_undone.contains(&id) {
+            passed.push(id);
+        } else if plan.step(id).undo_after.is_empty() {
+            passed_before.insert(id, std::mem::take(&mut passed));
+        }
+    }
+
+    let mut order = Vec::new();
+    for id in undos {
+        order.extend(passed_before.remove(&id).unwrap_or_default());
+        order.push(id);
+    }
+    order.extend(passed);
+    order
+}
+
+fn rollback_after(
+    plan: &Plan,
+    inventory: &Inventory,
+    changes: &[StepId],
+    lane: Option<ScopeId>,
+) -> Vec<RollbackStep> {
+    let mut run =
+        ExpectedRun { plan, places: changes.iter().copied().zip(1..).collect(), cordoned: HashSet::new() };
+    let mut undos = Undos::default();
+    for id in changes.iter().copied() {
+        let step = plan.step(id);
+        run.cordoned.extend(service::kept_out(step));
+        if let Some(node) = service::returned(step) {
+            run.cordoned.remove(node);
+        }
+
+        let is_needless =
+            is_needless_restart(plan, id, run.places[&id], |other| run.places.get(&other).copied());
+        if step.undo != Undo::Nothing && !is_needless {
+            undos.open.insert(id);
+        }
+    }
+
+    let (analysis, servers) = (Analysis::of(plan), server_names(inventory));
+    Planner { plan, analysis: &analysis, progress: &run, servers: &servers, lane }
+        .steps(&undos, Replays::default())
+}
+
+struct ExpectedRun<'p> {
+    plan: &'p Plan,
+    /// The position of each change in the run, from 1.
+    places: HashMap<StepId, u32>,
+    cordoned: HashSet<&'p str>,
+}
+
+impl Progress for ExpectedRun<'_> {
+    fn of_step(&self, id: StepId) -> StepProgress {
+        let step = self.plan.step(id);
+        let is_ruled_out = self.plan.whens(step.scope).any(|(_, branch)| branch.known() == Some(false));
+        StepProgress {
+            place: self.places.get(&id).copied().unwrap_or(0),
+            has_found_work: self.places.contains_key(&id),
+            has_passed: true,
+            is_skipped: is_ruled_out || matches!(step.work, Work::NotNeeded(_) | Work::Unused(_)),
+            ..StepProgress::default()
+        }
+    }
+
+    fn is_unfinished(&self, _: StepId) -> bool {
+        false
+    }
+
+    fn is_gone(&self, _: &str) -> bool {
+        false
+    }
+
+    fn is_cordoned(&self, node: &str) -> bool {
+        self.cordoned.contains(node)
+    }
+
+    fn needed_drain(&self, id: StepId) -> Option<StepId> {
+        undo_needs_drained(self.plan.step(id))?;
+        self.plan.drain_around(id)
+    }
+}
+
+/// Returns the changes that a rollback can undo, in an order in which they run. It cannot start after a change without an undo.
+pub(super) fn undoable(plan: &Plan) -> Vec<StepId> {
+    let mut changes_by_stage: HashMap<ScopeId, Vec<StepId>> = HashMap::new();
+    for id in plan.ids().filter(|id| plan.step(*id).changes()) {
+        changes_by_stage
+            .entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0)))
+            .or_default()
+            .push(id);
+    }
+
+    // The stages and `when` branches in which the way back has ended.
+    let mut closed = HashSet::new();
+    let mut undoable = Vec::new();
+    // Visit the stages in an order in which they can run.
+    for vertex in toposort(&plan.graph, None).unwrap_or_default() {
+        let Vertex::Open(stage) = plan.graph[vertex] else { continue };
+        if !matches!(plan.scope(stage).kind, ScopeKind::Stage(_)) {
+            continue;
+        }
+        if plan.waits_for(stage).any(|earlier| closed.contains(&earlier)) {
+            closed.insert(stage);
+        }
+
+        for id in changes_by_stage.remove(&stage).unwrap_or_default() {
+            let step = plan.step(id);
+            if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
+                continue;
+            }
+            if !matches!(step.undo, Undo::OneWay(_)) {
+                undoable.push(id);
+                continue;
+            }
+
+            // A change without an undo ends the way back only where it is certain to run.
+            let undecided = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
+            if let Some((branch, _)) = undecided {
+                closed.insert(branch);
+            } else if !step.maybe {
+                closed.insert(stage);
+            }
+        }
+    }
+    undoable
+}

@@ -1,0 +1,180 @@
+//! The plan of a rollback: a pure function from a plan and the progress of its run to a list of steps. The scheduler executes this
+//! list, the laws judge it, and plans and prompts print it.
+//!
+//! The first round undoes every change. Each further round repeats the restarts of one `each` that later undos have outdated.
+
+pub(crate) mod commands;
+mod omissions;
+mod order;
+mod replays;
+mod waits;
+
+use std::collections::{HashMap, HashSet};
+
+use dsl::span::Span;
+
+use self::commands::Commands;
+pub use self::omissions::Omission;
+pub(crate) use self::order::is_needless_restart;
+pub(crate) use self::replays::Replays;
+pub(super) use self::waits::follows_restart_outside_nodes;
+use super::{Pair, Pairs, Plan, ScopeId, StepId, service};
+
+/// One entry in the plan of a rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RollbackStep {
+    /// Repeats this drain of the run, as the first part of the next undo.
+    Drain(StepId),
+    /// Undoes a change.
+    Undo(StepId),
+    /// Runs a restart or a wait again.
+    Repeat(StepId),
+    /// Neither undoes nor repeats a step.
+    Omit(StepId, Omission),
+}
+
+impl RollbackStep {
+    /// Returns the step whose undo the journal records for this entry.
+    pub fn executed(self) -> Option<StepId> {
+        match self {
+            RollbackStep::Undo(id) | RollbackStep::Repeat(id) => Some(id),
+            RollbackStep::Drain(_) | RollbackStep::Omit(..) => None,
+        }
+    }
+}
+
+/// How far a run has come. The scheduler answers from the journal, and a plan assumes that all its work succeeds.
+pub(crate) trait Progress {
+    fn of_step(&self, id: StepId) -> StepProgress;
+    /// Returns whether the run has stopped in the lane of a step, so that its node may be down.
+    fn is_unfinished(&self, id: StepId) -> bool;
+    /// Returns whether a node was excluded or removed.
+    fn is_gone(&self, node: &str) -> bool;
+    fn is_cordoned(&self, node: &str) -> bool;
+    /// Returns the drain that the undo of a step needs.
+    fn needed_drain(&self, id: StepId) -> Option<StepId>;
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StepProgress {
+    /// Its position in the order in which the steps ended, from 1; 0 if it has not ended.
+    pub(crate) place: u32,
+    pub(crate) has_found_work: bool,
+    pub(crate) has_passed: bool,
+    pub(crate) has_failed: bool,
+    pub(crate) is_undone: bool,
+    /// Whether the run has skipped it, or has chosen another branch.
+    pub(crate) is_skipped: bool,
+    /// Whether a user has skipped it in the rollback.
+    pub(crate) is_waived: bool,
+}
+
+/// The facts about a plan that its rollbacks need. They are computed once.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Analysis {
+    pairs: Pairs,
+    commands: Commands,
+    /// The restarts and handlers by [`Plan::owner`]. Those without a node have the empty name.
+    restarts: HashMap<String, Vec<StepId>>,
+}
+
+impl Analysis {
+    pub(crate) fn of(plan: &Plan) -> Analysis {
+        let mut restarts: HashMap<String, Vec<StepId>> = HashMap::new();
+        for id in plan.ids().filter(|id| !plan.step(*id).undo_after.is_empty()) {
+            restarts.entry(plan.owner(id).unwrap_or_default().to_string()).or_default().push(id);
+        }
+        Analysis { pairs: Pairs::of(plan), commands: Commands::of(plan), restarts }
+    }
+}
+
+/// The steps that a rollback covers.
+#[derive(Default)]
+pub(crate) struct Undos {
+    /// The steps to undo.
+    pub(crate) open: HashSet<StepId>,
+    /// The steps that are undone already. They still decide the order, or a resumed rollback could start with another node while
+    /// the last one is drained.
+    pub(crate) done: Vec<StepId>,
+}
+
+/// Plans a rollback.
+pub(crate) struct Planner<'a> {
+    pub(crate) plan: &'a Plan,
+    pub(crate) analysis: &'a Analysis,
+    pub(crate) progress: &'a dyn Progress,
+    /// The control plane nodes and the etcd hosts.
+    pub(crate) servers: &'a HashSet<String>,
+    /// The lane of the node that is rolled back alone.
+    pub(crate) lane: Option<ScopeId>,
+}
+
+/// Caches why the waits of a playbook line are omitted on all nodes.
+type Lines = HashMap<(Span, String), Option<Omission>>;
+
+impl Planner<'_> {
+    /// Returns the rest of the rollback, provided that each step succeeds. The omitted steps come last.
+    pub(crate) fn steps(&self, undos: &Undos, mut replays: Replays) -> Vec<RollbackStep> {
+        let mut steps = self.first_round(undos, &mut replays);
+        let mut repeated = HashSet::new();
+        while let Some(round) = self.next_round(&mut replays, &mut repeated) {
+            steps.extend(round);
+        }
+
+        let (executed, mut omitted): (Vec<_>, Vec<_>) =
+            steps.into_iter().partition(|step| step.executed().is_some());
+        omitted.extend(self.omitted_commands(undos));
+        [self.with_drains(executed), omitted].concat()
+    }
+
+    /// Returns the round that undoes the changes, and adds it to `replays`.
+    pub(crate) fn first_round(&self, undos: &Undos, replays: &mut Replays) -> Vec<RollbackStep> {
+        let mut ids = self.in_order(undos.open.iter().chain(&undos.done).copied().collect());
+        ids.retain(|id| undos.open.contains(id));
+        self.with_waits(&ids, replays)
+    }
+
+    /// Returns the round after `replays`, if there is one. No restart is `repeated` twice.
+    pub(crate) fn next_round(
+        &self,
+        replays: &mut Replays,
+        repeated: &mut HashSet<StepId>,
+    ) -> Option<Vec<RollbackStep>> {
+        if self.lane.is_some() {
+            return None;
+        }
+        let mut ids = self.in_order(self.outdated_restarts(replays, repeated));
+        self.put_drained_node_first(&mut ids, replays);
+        Some(self.with_waits(&ids, replays)).filter(|round| !round.is_empty())
+    }
+
+    /// Adds a drain before each undo that needs one while its node is in service.
+    fn with_drains(&self, undos: Vec<RollbackStep>) -> Vec<RollbackStep> {
+        let plan = self.plan;
+        let mut cordoned: HashMap<&str, bool> = HashMap::new();
+        let mut steps = Vec::new();
+        for undo in undos {
+            let Some(id) = undo.executed() else { continue };
+            if let Some(drain) = self.progress.needed_drain(id)
+                && let Some(node) = service::kept_out(plan.step(drain))
+                && !cordoned.insert(node, true).unwrap_or_else(|| self.progress.is_cordoned(node))
+            {
+                steps.push(RollbackStep::Drain(drain));
+            }
+            steps.push(undo);
+
+            let step = plan.step(id);
+            cordoned.extend(step.undo.steps().iter().filter_map(|undo| Some((undo.drained_node()?, true))));
+            cordoned.extend(service::kept_out(step).map(|node| (node, false)));
+        }
+        steps
+    }
+
+    fn covers(&self, id: StepId) -> bool {
+        self.lane.is_none_or(|lane| self.plan.is_in(self.plan.step(id).scope, lane))
+    }
+
+    fn pairs_around(&self, id: StepId) -> Vec<Pair> {
+        self.analysis.pairs.around(self.plan, id)
+    }
+}

@@ -1,0 +1,36 @@
+//! Warns of the steps that a rollback omits because kup cannot tell what they do.
+
+use std::collections::HashSet;
+
+use dsl::program::OnFailure;
+use engine::law::{expected_rollback, expected_worker_rollback};
+use engine::plan::rollback::RollbackStep;
+
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
+
+/// Returns one warning for each such line of the playbook.
+pub(super) fn omissions(planned: &Planned) -> Vec<Reason> {
+    let plan = &planned.plan;
+    if !plan.ids().any(|id| plan.step(id).changes() && plan.needs_replay(id)) {
+        return Vec::new();
+    }
+    let mut steps = expected_rollback(plan, &planned.session.inventory);
+    if plan.on_failure == OnFailure::Rollback {
+        steps.extend(expected_worker_rollback(plan, &planned.session.inventory));
+    }
+
+    let mut lines = HashSet::new();
+    let mut warnings = Vec::new();
+    for step in steps {
+        let RollbackStep::Omit(id, omission) = step else { continue };
+        let step = plan.step(id);
+        if let Some(fix) = omission.fix(step)
+            && lines.insert(step.span)
+        {
+            let text = format!("a rollback will not repeat `{}`: {}", step.short_text(), omission.reason());
+            warnings.push(Reason::new(Topic::Other, "rollback", text).with_fix(fix));
+        }
+    }
+    warnings
+}
