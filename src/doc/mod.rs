@@ -341,6 +341,7 @@ mod tests {
                 ("repairs_kubelet", Some("false")),
                 ("job_wait", Some("none")),
                 ("job_selector", Some("none")),
+                ("bypass_pdbs", Some("[]")),
                 ("marks_for_balancers", Some("not balancer_mark in turn_off")),
                 ("marks_for_autoscalers", Some("not autoscaler_mark in turn_off")),
                 ("tests_admission", Some("not admission_test in turn_off")),

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 
 const CRD: &str = "clusters.postgresql.cnpg.io";
-const HEALTHY: &str = "Cluster in healthy state";
+pub(super) const HEALTHY: &str = "Cluster in healthy state";
 
 pub(super) fn add_crd(world: &mut World, name: &str, kind: &str, version: &str) {
     let (plural, group) = name.split_once('.').unwrap();
@@ -19,7 +19,7 @@ pub(super) fn add_crd(world: &mut World, name: &str, kind: &str, version: &str) 
 }
 
 /// Adds a cluster of CloudNativePG, whose pods are those of the workload `db`.
-fn add_database(world: &mut World, phase: &str) {
+pub(super) fn add_database(world: &mut World, phase: &str) {
     add_crd(world, CRD, "Cluster", "v1");
     let mut object =
         json!({ "apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "spec": { "instances": 3 } });
@@ -30,7 +30,7 @@ fn add_database(world: &mut World, phase: &str) {
     patch(world, "statefulsets", "shop/db", labels);
 }
 
-fn set_phase(world: &mut World, phase: &str) {
+pub(super) fn set_phase(world: &mut World, phase: &str) {
     patch(world, CRD, "shop/pg", json!({ "status": { "phase": phase } }));
 }
 

@@ -4,6 +4,7 @@
 mod addons;
 mod admission;
 mod blocked_drains;
+mod bypass;
 mod checkpoints;
 mod crashes;
 mod failed_node_test;

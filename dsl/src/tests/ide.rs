@@ -55,20 +55,20 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "drain ¦",
         expect![
-            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, bypass_pdbs=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
         ],
     );
     completes(
         "drain box gr¦",
         expect![
-            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`, job_wait= for `gr`, job_selector= for `gr`, marks_for_balancers= for `gr`, marks_for_autoscalers= for `gr`, tests_admission= for `gr`, pulls_images= for `gr`, orders_injectors= for `gr`"
+            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`, job_wait= for `gr`, job_selector= for `gr`, bypass_pdbs= for `gr`, marks_for_balancers= for `gr`, marks_for_autoscalers= for `gr`, tests_admission= for `gr`, pulls_images= for `gr`, orders_injectors= for `gr`"
         ],
     );
     completes("drain emptydir=¦", expect!["refuse, delete, mode"]);
     completes(
         "drain emptydir=refuse ¦",
         expect![
-            "node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
+            "node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, bypass_pdbs=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
         ],
     );
     completes(
@@ -134,7 +134,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, job_wait=, job_selector=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, canary_pods=, url=, harm=, api_harm=, api_leave=, api_join=, turn_off=, mirror=, key=, target="]
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, job_wait=, job_selector=, bypass_pdbs=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, canary_pods=, url=, harm=, api_harm=, api_leave=, api_join=, turn_off=, mirror=, key=, target="]
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));

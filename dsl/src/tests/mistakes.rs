@@ -73,7 +73,7 @@ fn an_unknown_argument_suggests_a_similar_one_or_lists_all() {
             4:8 `grce` K0203 `drain` has no argument `grce`
                 did you mean `grace`?
             5:8 `speed` K0203 `drain` has no argument `speed`
-                `drain` takes `node`, `grace`, `emptydir`, `unmanaged`, `surge`, `balancer_wait`, `repairs_kubelet`, `job_wait`, `job_selector`, `marks_for_balancers`, `marks_for_autoscalers`, `tests_admission`, `pulls_images` and `orders_injectors`
+                `drain` takes `node`, `grace`, `emptydir`, `unmanaged`, `surge`, `balancer_wait`, `repairs_kubelet`, `job_wait`, `job_selector`, `bypass_pdbs`, `marks_for_balancers`, `marks_for_autoscalers`, `tests_admission`, `pulls_images` and `orders_injectors`
         "#]],
     );
 }

@@ -7,6 +7,7 @@ use dsl::program::Program;
 use dsl::value::Value;
 use engine::params::ParamError;
 use engine::plan::Plan;
+use stdlib::args::DrainArgs;
 use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
 
 const GATES: &str = "see `kup doc gates` for the file format";
@@ -15,8 +16,16 @@ fn error(message: String, hint: &str) -> ParamError {
     ParamError { message, hint: hint.to_string(), missing: None }
 }
 
-/// Fails if the addresses of a plan or their budget are wrong.
+/// Fails if the PDB names of a plan, its addresses or their budget are wrong.
 pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
+    let is_name = |part: &str| !part.is_empty() && !part.contains(['/', '*', ' ']);
+    for budget in DrainArgs::bypassed_in(plan).keys() {
+        if !budget.split_once('/').is_some_and(|(namespace, name)| is_name(namespace) && is_name(name)) {
+            let message = format!("`{budget}` in `bypass_pdbs` must have the form NAMESPACE/NAME");
+            return Err(error(message, "list the PDBs with `kubectl get pdb -A`"));
+        }
+    }
+
     let Some(settings) = &plan.applications else { return Ok(()) };
     // A check of the playbook reports it with its step.
     let is_checked = plan.steps.iter().any(|step| step.action == "check addresses");

@@ -67,7 +67,10 @@ impl Witness {
         };
         earlier.iter().for_each(|(_, event)| witness.read(event));
         witness.claims.wrong.clear();
-        Witness { observer: Observer::start(cluster), ..witness }
+
+        let observer = Observer::start(cluster);
+        observer.ignore_budgets(stdlib::args::DrainArgs::bypassed_in(plan).into_keys());
+        Witness { observer, ..witness }
     }
 
     /// Reads an event of the run, before its effect starts.

@@ -87,6 +87,8 @@ struct Findings {
     lost: BTreeSet<String>,
     /// Whether pods have stopped being Ready because their node was silent. A budget can then lack pods without any eviction.
     has_lost_pods: bool,
+    /// The PDBs that the run may violate, as `NAMESPACE/NAME`.
+    ignored_budgets: BTreeSet<String>,
 }
 
 /// The last known state of a host.
@@ -134,6 +136,11 @@ impl Observer {
             }
         });
         observer
+    }
+
+    /// Lets the run violate some PDBs, given as `NAMESPACE/NAME`.
+    pub fn ignore_budgets(&self, names: impl IntoIterator<Item = String>) {
+        lock(&self.0).ignored_budgets.extend(names);
     }
 
     /// Returns the laws that the cluster has broken, in their order.
@@ -424,6 +431,11 @@ impl Findings {
 
     /// Checks that a disruption budget has enough healthy pods.
     fn check_budget(&mut self, world: &World, budget: &Value) {
+        let own = Some((object::namespace(budget), object::name(budget)));
+        if self.ignored_budgets.iter().any(|name| name.split_once('/') == own) {
+            return;
+        }
+
         let [healthy, desired] =
             ["currentHealthy", "desiredHealthy"].map(|field| object::count(budget, field));
         // The pods of a lost host are missing, and the run did not evict them.

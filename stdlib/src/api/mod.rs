@@ -6,7 +6,7 @@ use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Node;
 use kube::Resource;
-use kube::api::{Api, GetParams, ListParams, Patch, PatchParams};
+use kube::api::{Api, GetParams, ListParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::core::{ListMeta, ObjectList, Request};
 use runtime::port::Ports;
@@ -81,6 +81,25 @@ pub(crate) async fn unless<T>(
         Err(kube::Error::Api(status)) if codes.contains(&status.code) => Ok(None),
         answer => answer.map(Some).map_err(|error| failure(what, &error)),
     }
+}
+
+/// Returns whether RBAC denies kup a verb on the pods of a namespace. Returns false if kup may not ask.
+pub(crate) async fn is_denied_for_pods(
+    what: &str,
+    kube: &kube::Client,
+    verb: &str,
+    namespace: &str,
+) -> Result<bool> {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SelfSubjectAccessReview",
+        "spec": { "resourceAttributes": { "namespace": namespace, "verb": verb, "resource": "pods" } },
+    });
+    let request = Request::new("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
+    let request = request.create(&PostParams::default(), review.to_string().into_bytes());
+    let asked = async { kube.request::<Json>(request.map_err(kube::Error::BuildRequest)?).await };
+    let answer = unless(&[403, 404, 405], what, asked).await?;
+    Ok(answer.is_some_and(|answer| answer["status"]["allowed"] == false))
 }
 
 /// Awaits a call and leaves its errors to the caller. Returns `None` after the timeout.

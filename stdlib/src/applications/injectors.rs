@@ -108,7 +108,7 @@ impl State {
     /// Returns whether a workload leaves a node before an injector. Those that could be waiting for the injector's pod do not.
     fn leaves_before(&self, injector: &Injector, index: WorkloadId) -> bool {
         let workload = &self.pods.workloads[index];
-        if workload.has_budget && (workload.spare.is_none() || workload.needs_neighbours) {
+        if !workload.budgets.is_empty() && (workload.spare.is_none() || workload.needs_neighbours) {
             return false;
         }
 

@@ -21,6 +21,7 @@
 pub(crate) mod admission;
 pub(crate) mod annotations;
 pub(crate) mod baseline;
+mod bypass;
 mod canary;
 mod controller;
 mod exclusion;
@@ -112,6 +113,8 @@ struct State {
     has_listed: bool,
     /// Whether this process has listed the disruption budgets.
     has_budgets: bool,
+    /// The PDBs that drains bypass.
+    bypassed: BTreeSet<String>,
     /// The nodes whose lane is open, and whose drain has not begun.
     expected: BTreeSet<String>,
     /// Since when each noted node is in service again.

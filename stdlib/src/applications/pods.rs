@@ -168,8 +168,8 @@ pub(super) struct Workload {
     pub(super) labels: BTreeMap<String, String>,
     /// Whether its pods have the annotation that tells kup not to wait.
     pub(super) has_ignored_pods: bool,
-    /// Whether a disruption budget selects its pods.
-    pub(super) has_budget: bool,
+    /// The PDBs that select its pods, as `NAMESPACE/NAME`.
+    pub(super) budgets: Vec<String>,
     /// How many pods this budget lets be missing, unless an operator manages it.
     pub(super) spare: Option<u32>,
     /// Whether its pods have a negative priority, so that the scheduler gives their room to others.

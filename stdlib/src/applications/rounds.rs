@@ -54,7 +54,7 @@ enum Answer {
 
 impl State {
     /// Counts a pod as missing from now on.
-    fn evict(&mut self, uid: &str, now: Duration) {
+    pub(super) fn evict(&mut self, uid: &str, now: Duration) {
         self.pods.set_leaving(uid, true);
         if let Some(index) = self.pods.get(uid).map(|pod| pod.workload) {
             let workload = &mut self.pods.workloads[index];
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// Returns whether a workload has a pod on a node that is not Ready.
-    fn is_starting(&self, index: WorkloadId) -> bool {
+    pub(super) fn is_starting(&self, index: WorkloadId) -> bool {
         self.pods.unready(index).any(|pod| !pod.is_homeless)
     }
 
@@ -162,6 +162,7 @@ impl State {
             };
             if let Some(spare) = workload.spare
                 && !workload.needs_neighbours
+                && !self.is_bypassed(index)
                 && self.counts(index, now).goes_first(pods_here.len() as u32, spare, starts_elsewhere)
             {
                 order.first.extend(pods_here.into_iter().map(str::to_string));
@@ -181,6 +182,8 @@ impl State {
 impl Watch {
     /// Returns the order of the pods that a drain has not evicted yet.
     pub(crate) async fn order(&self, cx: &Context, node: &str, uids: &[&str]) -> Result<Order> {
+        let drain = DrainArgs::of(cx)?;
+        self.note_bypassed(&drain);
         if self.settings.only_warns_at(node)
             || !matches!(self.state().sight, Sight::Watching | Sight::Listed(_))
         {
@@ -191,7 +194,7 @@ impl Watch {
         if !self.state().has_budgets {
             self.read_budgets().await?;
         }
-        if self.orders_injectors(&DrainArgs::of(cx)?, node) {
+        if self.orders_injectors(&drain, node) {
             self.read_injectors().await?;
         }
         Ok(self.state().order(node, uids, self.now()))

@@ -170,6 +170,14 @@ impl Counts {
         own > 0 && self.available + spare < self.size + own && !is_starting()
     }
 
+    /// Returns whether a drain must wait before it deletes another ready pod of this workload's PDB. It has removed `gone` of them,
+    /// and does not wait for replacements that can only start after it.
+    pub(crate) fn delays_deletion(&self, missing: Missing, gone: u32) -> bool {
+        let can_recover = missing.is_starting || self.available > self.steady || !missing.is_homeless;
+        let awaits_other_node = missing.is_drained && self.steady + gone < self.need;
+        self.steady < self.need && (can_recover || awaits_other_node)
+    }
+
     /// Decides about a ready pod on a drained node.
     pub(crate) fn round(&self, pod: PodFacts, missing: impl FnOnce() -> Missing) -> Decision {
         if pod.surges && !pod.is_replaced && !self.may_stop {

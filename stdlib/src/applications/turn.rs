@@ -136,7 +136,7 @@ impl State {
             let reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
             let present_or_drained = workload.available() + self.taken_by_others(index, node, reserved);
             // A pod that is starting counts as taken, so that kup waits for the one that replaces it.
-            let starting = u32::from(own.ready == 0 && workload.has_budget);
+            let starting = u32::from(own.ready == 0 && !workload.budgets.is_empty());
             let lacked = self.need(index).saturating_sub(present_or_drained + starting);
             if lacked > 0 {
                 note.lacked.insert(name.to_string(), lacked);
@@ -176,6 +176,7 @@ impl Watch {
         }
 
         self.refuse_crashes_beside(node).await?;
+        self.note_bypassed(&DrainArgs::of_planned(self.plan.step(step)));
 
         // A first check needs no lock, so a node that must wait does not hold up other lanes.
         let workloads: Vec<WorkloadId> =
@@ -281,7 +282,7 @@ impl Watch {
             };
             let own = index.candidates(parts(name).0, labels).into_iter().filter(is_own);
             let own: Vec<&PodDisruptionBudget> = own.map(|budget| &budgets[budget]).collect();
-            workload.has_budget = !own.is_empty();
+            workload.budgets = own.iter().map(|budget| api::full_name(&budget.metadata)).collect();
 
             // An operator such as Longhorn lifts its budget only after the other pods have left.
             let is_managed = own.iter().any(|budget| budget_operators::owner_of(budget).is_some());

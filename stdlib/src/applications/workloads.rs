@@ -106,13 +106,14 @@ impl State {
         if has_equal_pods(kind) {
             need = self.without_unrelated(index, need, now);
         }
+        let is_bypassed = self.is_bypassed(index);
         Counts {
             size: workload.size().saturating_sub(workload.displaced()),
             need,
             available: workload.available(),
             steady: workload.steady(now),
-            has_budget: workload.has_budget,
-            has_equal_pods: has_equal_pods(kind),
+            has_budget: !workload.budgets.is_empty() && !is_bypassed,
+            has_equal_pods: has_equal_pods(kind) && !is_bypassed,
             is_protected: self.is_protected(index),
             may_stop: count.may_stop,
         }

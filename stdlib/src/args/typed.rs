@@ -44,6 +44,15 @@ pub trait VerbArgs: DeserializeOwned {
         deserialize(step.args.iter().filter(|(name, _)| !step.later.contains_key(*name))).or_log()
     }
 
+    /// Returns the arguments of each call of the verb in a step and in its `undo` block.
+    fn with_undos(step: &Step) -> Vec<Self> {
+        let mut all = Vec::from_iter(Self::of_step(step));
+        for undo in step.undo.steps().iter().filter(|undo| Self::VERBS.contains(&undo.action.as_str())) {
+            all.extend(Self::read(&undo.args).or_log());
+        }
+        all
+    }
+
     /// Returns the context in which a step runs the code of this verb with these arguments.
     fn given_to(&self, cx: &Context) -> Context
     where

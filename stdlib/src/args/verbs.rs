@@ -2,7 +2,9 @@
 //!
 //! A field has a default if older plans lack the argument. The default is what these plans did, and can differ from the header's.
 
-use engine::plan::Step;
+use std::collections::BTreeMap;
+
+use engine::plan::{Plan, Step, StepId};
 use serde::Serialize;
 
 use super::typed::{ArgsStruct, VerbArgs};
@@ -71,6 +73,8 @@ pub struct DrainArgs {
     pub job_wait: Option<Duration>,
     /// The labels of the pods to wait for.
     pub job_selector: Option<String>,
+    /// The PDBs whose pods are deleted if their eviction is refused. `None` if the drain cannot do this.
+    pub bypass_pdbs: Option<Vec<String>>,
     /// Whether the node is excluded from load balancers.
     #[serde(default = "on")]
     pub marks_for_balancers: bool,
@@ -103,6 +107,19 @@ impl DrainArgs {
             unmanaged: Permission::Delete,
             ..DrainArgs::default()
         })
+    }
+
+    /// Returns the PDBs that any drain of a plan bypasses, each with the first such step.
+    pub fn bypassed_in(plan: &Plan) -> BTreeMap<String, StepId> {
+        let mut all = BTreeMap::new();
+        for (id, step) in plan.ids().zip(&plan.steps) {
+            for drain in DrainArgs::with_undos(step) {
+                for name in drain.bypass_pdbs.unwrap_or_default() {
+                    all.entry(name).or_insert(id);
+                }
+            }
+        }
+        all
     }
 
     /// Returns `grace` as the Eviction API needs it.

@@ -38,6 +38,8 @@ pub(super) struct App {
     /// Whether a run waits for its pods.
     pub(super) is_awaited: bool,
     pub(super) has_budget: bool,
+    /// Whether a drain bypasses this PDB.
+    pub(super) is_bypassed: bool,
     /// Whether a Service of the type LoadBalancer selects its pods.
     pub(super) has_balancer: bool,
     /// How many seconds a pod needs until it is Ready, as measured with the fastest one.
@@ -65,8 +67,8 @@ impl App {
             need: if self.is_awaited { self.need as u32 } else { 0 },
             available: self.ready as u32,
             steady: self.ready as u32,
-            has_budget: self.has_budget,
-            has_equal_pods: !self.is_stateful,
+            has_budget: self.has_budget && !self.is_bypassed,
+            has_equal_pods: !self.is_stateful && !self.is_bypassed,
             is_protected: self.is_awaited,
             may_stop: self.may_stop,
         }

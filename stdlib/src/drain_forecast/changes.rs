@@ -13,7 +13,7 @@ use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
 use crate::api;
 use crate::finding::NO_OTHER_NODE;
-use crate::scheduling::budgets::{allow_second_pod, commands};
+use crate::scheduling::budgets::{allow_second_pod, commands, or_bypass};
 use crate::scheduling::webhooks::Webhook;
 
 /// The fix for pods that find no room after their node has left.
@@ -52,6 +52,7 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     };
     trial.try_uncordon();
     trial.try_surge();
+    let bypassed = cluster.bypass_proposal(&trial.seen);
 
     // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
     let mut blocked = seen.blocked.clone();
@@ -75,7 +76,13 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         }
         forecast.verdict = DrainVerdict::Blocked;
         forecast.ms = 0;
-        let cause = trial.cause(pods, forecast.leaves);
+        let mut cause = trial.cause(pods, forecast.leaves);
+        if let [budget] = &cause.budgets[..]
+            && bypassed.contains(budget)
+            && cause.fix.commands().next().is_some()
+        {
+            cause.fix = or_bypass(&cause.fix, &bypassed);
+        }
         forecast.causes.push(cause);
     }
     drains

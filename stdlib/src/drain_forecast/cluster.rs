@@ -505,7 +505,7 @@ impl Cluster {
         let spare = self.budgets_of(pod).map(BudgetState::spare).min()?;
         let follows_others =
             pod.demand.needs_neighbours() || self.budgets_of(pod).any(BudgetState::is_managed);
-        (!follows_others).then_some(spare)
+        (!follows_others && !self.apps[pod.app].is_bypassed).then_some(spare)
     }
 
     /// Returns whether a new pod starts before this one is evicted. `setting` is that of the drain.

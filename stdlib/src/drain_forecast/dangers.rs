@@ -109,7 +109,7 @@ impl Played<'_> {
 
         // The scheduler can put more pods on one node than it has in the timelines.
         for (index, app) in self.cluster.all_apps() {
-            if app.has_budget
+            if app.counts().has_budget
                 && let Some(timeout) = self.timeout(index)
                 && self.longest_drain(index, floors[index.0]) > timeout.ms
             {

@@ -12,6 +12,7 @@ mod batches;
 mod budget;
 mod budget_outlook;
 mod by_provider;
+mod bypass;
 mod changes;
 mod cluster;
 mod dangers;
@@ -56,6 +57,7 @@ use crate::verb::*;
 pub(crate) use self::batches::stopped_by_batches;
 pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};
 pub use self::by_provider::{Provider, Replacement};
+pub use self::bypass::Bypass;
 pub use self::cluster::Cluster;
 pub use self::dangers::{Danger, DangerKind};
 pub use self::impact::Impact;
@@ -100,6 +102,8 @@ pub struct DrainStep {
     pub orders_injectors: bool,
     /// The setting `surge`.
     pub surge: bool,
+    /// See [`DrainArgs::bypass_pdbs`].
+    pub bypass_pdbs: Option<Vec<String>>,
     /// The grace period in seconds, if the playbook overrides those of the pods.
     pub grace: Option<u64>,
     /// How long the drain may take, in milliseconds.
@@ -120,6 +124,7 @@ impl DrainStep {
             orders_injectors: drain.orders_injectors,
             surge: drain.surge,
             grace: drain.grace_seconds(),
+            bypass_pdbs: drain.bypass_pdbs,
             timeout: step.timeout,
             leaves: false,
         }
@@ -137,6 +142,8 @@ pub struct PlanForecast {
     pub applications: Vec<Impact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
     pub surged: Vec<String>,
+    /// The PDBs in `bypass_pdbs`, with the cost.
+    pub bypassed: Vec<Bypass>,
     /// The applications with a pod that is still starting. The forecast assumes that it becomes Ready.
     pub starting: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
@@ -191,6 +198,7 @@ impl PlanForecast {
         }
 
         self.applications = impact::of_all(cluster, all);
+        self.bypassed = cluster.bypass_costs(&usual.turns, &self.applications);
         let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
         let is_by_provider = self.replacement.is_some();
@@ -342,6 +350,7 @@ pub async fn of_plan(
     let of_annotations = warnings::of_annotations(&controllers);
     cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
     cluster.expect_waits_only(waits_at);
+    cluster.expect_bypass(&turns);
     cluster.allows_overlap = plan.allows_overlap();
     let given_up = cluster.give_up_last_pods(plan);
 

@@ -179,16 +179,7 @@ async fn post(cx: &Context, pod: &Json) -> Result<Option<String>> {
 /// requests themselves show it.
 pub(super) async fn missing_right(kube: &kube::Client) -> Result<Option<String>> {
     for verb in ["create", "get", "delete"] {
-        let review = json!({
-            "apiVersion": "authorization.k8s.io/v1",
-            "kind": "SelfSubjectAccessReview",
-            "spec": { "resourceAttributes": { "namespace": api::SYSTEM, "verb": verb, "resource": "pods" } },
-        });
-        let request = Request::new("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
-        let request = request.create(&PostParams::default(), review.to_string().into_bytes());
-        let asked = async { kube.request::<Json>(request.map_err(kube::Error::BuildRequest)?).await };
-        let answer = api::unless(&[403, 404, 405], "check the permissions for the test pod", asked).await?;
-        if answer.is_some_and(|answer| answer["status"]["allowed"] == false) {
+        if api::is_denied_for_pods("check the permissions for the test pod", kube, verb, api::SYSTEM).await? {
             return Ok(Some(format!("kup is not allowed to {verb} pods in kube-system")));
         }
     }

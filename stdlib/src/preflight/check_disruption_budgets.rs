@@ -47,8 +47,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
     let mut report = Report::default();
     refuse_shared(&outlooks, &mut report.findings);
+    let bypassed = read_texts(cx.args.get("bypass_pdbs"));
     for outlook in outlooks {
-        judge_budget(outlook, &mut report);
+        let name = api::full_name(&outlook.budget.metadata);
+        if bypassed.contains(&name) {
+            report.findings.note(format!("PDB {name} is in `bypass_pdbs`"));
+        } else {
+            judge_budget(outlook, &mut report);
+        }
     }
     let Report { mut findings, short, single } = report;
     try_surge(cx, &kube, single, &mut findings).await?;

@@ -48,6 +48,7 @@ pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     let waits = args::is(cx, "health", "wait");
     drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await?;
     let turns = turns(cx, &DrainArgs::of(cx)?);
+    cluster.expect_bypass(&turns);
     let drains = cluster.forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);
     let mut findings = Findings::default();
@@ -104,6 +105,7 @@ fn drain_of(drain: &DrainArgs, node: &Node) -> DrainStep {
         unmanaged: true,
         has_rounds: true,
         surge: drain.surge,
+        bypass_pdbs: drain.bypass_pdbs.clone(),
         grace: drain.grace_seconds(),
         timeout,
         ..DrainStep::default()

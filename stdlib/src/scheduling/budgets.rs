@@ -7,6 +7,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use crate::api;
 use crate::basics::*;
 
+/// The setting that lists the PDBs whose pods a drain may delete.
+const BYPASS: &str = "bypass_pdbs";
+
 /// Returns how many pods a budget expects, or 0 if the disruption controller has not counted them since the last change of the budget.
 pub(crate) fn expected(budget: &PodDisruptionBudget) -> i32 {
     let status = budget.status.as_ref();
@@ -133,7 +136,19 @@ pub fn for_the_run(advice: &Advice) -> Advice {
     if commands.is_empty() {
         return advice.clone();
     }
-    advice.reworded(format!("`{}`, and revert this after the run", commands.join(" && ")))
+
+    let mut text = format!("`{}`, and revert this after the run", commands.join(" && "));
+    if let Some((_, names)) = advice.values().find(|(setting, _)| *setting == BYPASS) {
+        text += &format!(", or pass `--set {BYPASS}={names}` to delete the pods one at a time");
+    }
+    advice.reworded(text)
+}
+
+/// Adds `bypass_pdbs` to the commands that relax a PDB. A new value replaces the old one, so `names` must be the whole list.
+pub(crate) fn or_bypass(advice: &Advice, names: &[String]) -> Advice {
+    let mut remedies = advice.remedies().to_vec();
+    remedies.push(Remedy::set(BYPASS, names.join(",")));
+    Advice::with_remedies(advice, remedies)
 }
 
 /// Returns the advice for a budget that releases none of its `expected` pods: it must spare one.

@@ -119,10 +119,10 @@ fn each_screen_has_the_whole_fix_for_a_budget() {
     // To accept the finding would only lead into a pause.
     for line in ["plan JOB", "plan JOB --markdown", "run JOB --yes"] {
         let ran = has_one_fix(&line.replace("JOB", &format!("{MINOR} --sim c.toml"))).exits(4);
-        assert_eq!(proposed(&ran), Vec::<&str>::new(), "{line}");
+        assert!(proposed(&ran).iter().all(|next| next.contains("--set bypass_pdbs=home/db")), "{line}");
     }
     let plan = kup.run(&format!("plan {MINOR} --sim c.toml --json")).json().remove(0);
-    assert_eq!(plan["blockers"][0]["remedies"], serde_json::json!([{ "type": "shell", "command": PATCH }]));
+    assert_eq!(plan["blockers"][0]["remedies"][0], serde_json::json!({ "type": "shell", "command": PATCH }));
     assert!(
         plan["warnings"].as_array().into_iter().flatten().all(|warning| warning["topic"] != "pause"),
         "{plan}"

@@ -4,6 +4,7 @@
 //! read a node or the API, add a finding in `stdlib/src/preflight/of_plan/` instead. Duplicates are merged
 //! here.
 
+mod bypass;
 mod commands;
 pub mod drains;
 pub(super) mod gone;
@@ -30,6 +31,7 @@ const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
     steps::broken_laws,
     drains::blocked_drains,
     drains::pauses,
+    bypass::warnings,
     losses::warnings,
     drains::cordoned_nodes,
     drains::stopped_applications,

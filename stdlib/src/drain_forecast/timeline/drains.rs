@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::{Change, Drain, Pause, Timeline, Timeout, Wait};
 use crate::applications::rules::{Counts, Decision, Missing, OwnPods, PodFacts};
 use crate::drain_forecast::Pace;
-use crate::drain_forecast::ids::{AppId, NodeId, PodId};
+use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
 use crate::node::drain::kubevirt::{self, Migration};
 
 /// The result of a look.
@@ -343,6 +343,14 @@ impl Timeline {
         let state = &self.cluster.pods[pod];
         let is_lifted = false;
         if successor.is_none() && !self.cluster.allows(state, is_lifted) {
+            if let Some(budget) = self.cluster.bypassed_budget(pod, &drain.options) {
+                if self.delays_deletion(budget, pod, node) {
+                    return Attempt::Held;
+                }
+                self.evict(pod, node, None, drain, answering);
+                return Attempt::Evicted;
+            }
+
             self.records[drain.record].kept_by.extend(&state.budgets);
             // An operator may lift its budget.
             if !self.is_released(pod) {
@@ -360,6 +368,29 @@ impl Timeline {
 
         self.evict(pod, node, successor, drain, answering);
         Attempt::Evicted
+    }
+
+    /// Returns whether a pod of a bypassed PDB waits for the previous one.
+    fn delays_deletion(&self, budget: BudgetId, pod: PodId, node: NodeId) -> bool {
+        let ready_here = self.cluster.ready_by_app(self.pods_on(node));
+        for app in &self.cluster.budgets[budget].apps {
+            let state = &self.apps[*app];
+            let gone =
+                state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(app).unwrap_or(&0));
+            let missing = Missing {
+                is_starting: self.is_starting(*app),
+                is_homeless: state.homeless > 0,
+                is_drained: !state.taken.is_empty(),
+                ..Missing::default()
+            };
+
+            let counts = Counts { need: self.cluster.apps[*app].need as u32, ..self.counts(*app) };
+            let is_recovering = self.cluster.apps[*app].moves && counts.delays_deletion(missing, gone as u32);
+            if state.ending > 0 || (is_recovering && self.cluster.pods[pod].is_healthy()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Asks the rules about a pod.

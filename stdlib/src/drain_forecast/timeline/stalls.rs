@@ -127,7 +127,7 @@ impl Timeline {
         let mut pauses = BTreeSet::new();
         for id in &stuck {
             let pod = &self.cluster.pods[*id];
-            if !self.is_released(*id) {
+            if !self.is_released(*id) && self.cluster.bypassed_budget(*id, &drain.options).is_none() {
                 by_budgets.entry(pod.budgets.clone()).or_default().push(*id);
                 pauses.insert((pod.app, Pause::Blocked));
             } else if pod.migration.is_some() {

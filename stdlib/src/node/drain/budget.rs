@@ -12,7 +12,7 @@ use crate::applications::lacks_surge;
 use crate::health;
 use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
-use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, spare_one};
+use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, or_bypass, spare_one};
 use crate::scheduling::cordon::CORDONED;
 use crate::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;
@@ -184,5 +184,11 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
         let remedy = allow_second_pod(workload.namespace, workload.stable_name);
         return reason.advising(for_the_run(&commands(vec![remedy])));
     }
-    reason.advising(spare_one(budget, expected, true))
+
+    let advice = spare_one(budget, expected, true);
+    let Some(mut names) = DrainArgs::of(cx).or_log().and_then(|drain| drain.bypass_pdbs) else {
+        return reason.advising(advice);
+    };
+    names.push(api::full_name(&budget.metadata));
+    reason.advising(for_the_run(&or_bypass(&advice, &names)))
 }

@@ -1,6 +1,8 @@
 //! Sends an eviction request and interprets the response. kup builds the request itself, because `Api::evict` of kube 5
 //! writes `delete_options` instead of `deleteOptions`. The server would then ignore the grace period and the precondition.
 
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, DeleteParams, Preconditions};
 use kube::core::Status;
 
 use crate::scheduling::budgets::why_exhausted;
@@ -56,6 +58,43 @@ pub(crate) async fn evict(
         Some(Err(error)) => by_class(api::failure(&format!("evict pod {target}"), &error)),
         None => by_class(api::silent(&format!("evict pod {target}"))),
     }
+}
+
+/// Deletes a pod with the same grace period and preconditions as [`evict`], but regardless of its PDB.
+pub(super) async fn delete(
+    kube: &kube::Client,
+    target: &Target,
+    grace: Option<u64>,
+    version: Option<&str>,
+) -> EvictionResult {
+    let preconditions =
+        Preconditions { uid: Some(target.uid.clone()), resource_version: version.map(str::to_string) };
+    let params = DeleteParams {
+        // Zero would force the deletion, and a StatefulSet could then run the pod twice.
+        grace_period_seconds: grace.map(|seconds| u32::try_from(seconds.max(1)).unwrap_or(u32::MAX)),
+        preconditions: Some(preconditions),
+        ..DeleteParams::default()
+    };
+
+    let pods = Api::<Pod>::namespaced(kube.clone(), &target.namespace);
+    let what = format!("delete pod {target}");
+    match api::raw(pods.delete(&target.name, &params)).await {
+        Some(Ok(_)) => EvictionResult::Accepted,
+        Some(Err(kube::Error::Api(status))) if matches!(status.code, 404 | 409) => judge(target, &status),
+        Some(Err(kube::Error::Api(status))) if status.message.contains("is forbidden: User ") => {
+            let failure = api::failure(&what, &kube::Error::Api(status));
+            by_class(failure.with_hint(grant_deletion(&target.namespace)))
+        }
+        Some(Err(error)) => by_class(api::failure(&what, &error)),
+        None => by_class(api::silent(&what)),
+    }
+}
+
+/// Returns the hint for a user who may not delete pods.
+pub(crate) fn grant_deletion(namespace: &str) -> String {
+    format!(
+        "grant `delete pods` in {namespace}, and verify it with `kubectl auth can-i delete pods -n {namespace}`"
+    )
 }
 
 /// Returns the body of the request. A drain sends one for each pod, so kup writes the text at once. It needs no escapes, because the API
@@ -134,7 +173,12 @@ fn by_class(failure: Failure) -> EvictionResult {
 /// Shortens the message `The disruption budget db needs 2 healthy pods and has 1 currently`.
 fn budget(target: &Target, cause: &str, wait: Duration) -> EvictionResult {
     let read = || {
-        let (name, rest) = cause.split_once("disruption budget ")?.1.split_once(" needs ")?;
+        let (_, about) = cause.split_once("disruption budget ")?;
+        // Newer API servers give no numbers for a PDB whose pods cannot be counted.
+        if let Some((name, _)) = about.split_once(" does not allow evicting ") {
+            return Some((name, cause.to_string()));
+        }
+        let (name, rest) = about.split_once(" needs ")?;
         let (needs, rest) = rest.split_once(" healthy pods and has ")?;
         let has = rest.split_whitespace().next()?;
         let why = why_exhausted(needs.parse().ok()?, has.parse().ok()?);

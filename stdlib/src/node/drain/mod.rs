@@ -30,6 +30,7 @@ use work::{DrainState, PodToEvict};
 mod balancer_wait;
 mod budget;
 pub(crate) mod by_provider;
+mod bypass;
 mod contents;
 pub(crate) mod eviction;
 pub(crate) mod filters;
@@ -274,10 +275,14 @@ async fn evict_round(
             if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
                 Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
             }
-            (at, answer)
+            (at, version, answer)
         }
     };
-    let answers = futures::future::join_all(in_round.into_iter().map(evict)).await;
+    let mut answers = Vec::new();
+    for (at, version, answer) in futures::future::join_all(in_round.into_iter().map(evict)).await {
+        let target = &work.pods[at].target;
+        answers.push((at, bypass::after_eviction(cx, kube, target, version.as_deref(), answer).await?));
+    }
     note_answers(cx, kube, node, work, pods, answers, now).await?;
     if !blocked_by.is_empty() {
         work.blocked_by = blocked_by;

@@ -26,6 +26,7 @@ use crate::sudo::node_of;
 use crate::verb::*;
 
 pub(super) mod boot;
+mod bypass;
 mod l2_announcements;
 pub(super) mod start;
 mod swap;
@@ -118,6 +119,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(l2_announcements::warning(&cx, plan, own).await);
     all.extend(refused_pods(&cx, plan).await);
+    all.extend(bypass::check(&cx, plan).await);
     for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
         all.push(Found { step, refuses, finding });
     }

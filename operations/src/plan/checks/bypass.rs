@@ -1,0 +1,31 @@
+//! Shows the cost of `bypass_pdbs`.
+
+use stdlib::drain_forecast::{Bypass, Impact};
+
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
+use crate::wording::first_of;
+
+/// Returns a warning for each bypassed PDB.
+pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
+    let mut all = Vec::new();
+    for Bypass { budget, operator, workloads } in &planned.drains.bypassed {
+        let mut text = "bypassed, so kup deletes its pods one at a time".to_string();
+        if let Some(operator) = operator {
+            text += &format!(", without waiting for {operator} to move them");
+        }
+        if !workloads.is_empty() {
+            text += &format!("; {}", first_of(&workloads.iter().map(cost).collect::<Vec<String>>()));
+        }
+        all.push(Reason::new(Topic::Outage, format!("PDB {budget}"), text));
+    }
+    all
+}
+
+fn cost(Impact { application, before, lowest, node, until_back, .. }: &Impact) -> String {
+    let until = if *until_back { format!(" until {node} is back") } else { String::new() };
+    match lowest {
+        0 => format!("{application} will be down{until}"),
+        _ => format!("{application} drops from {before} Ready pods to {lowest}{until}"),
+    }
+}

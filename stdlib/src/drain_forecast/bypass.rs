@@ -1,0 +1,82 @@
+//! The PDBs that drains bypass: what this costs, and for which ones kup proposes it.
+
+use std::collections::BTreeSet;
+
+use super::cluster::Cluster;
+use super::ids::{BudgetId, PodId};
+use super::timeline::Seen;
+use super::{DrainStep, Impact, Turn};
+
+/// A PDB that does not protect its pods in a run.
+#[derive(Clone, Debug)]
+pub struct Bypass {
+    /// `NAMESPACE/NAME`
+    pub budget: String,
+    /// The operator that would otherwise move the pods.
+    pub operator: Option<String>,
+    /// Its workloads that lose pods.
+    pub workloads: Vec<Impact>,
+}
+
+impl Cluster {
+    /// Returns the existing PDBs that some drains bypass.
+    fn bypassed_by(&self, turns: &[Turn]) -> BTreeSet<BudgetId> {
+        let lists = turns.iter().filter_map(|turn| turn.drain.as_ref()?.bypass_pdbs.as_ref());
+        let names: BTreeSet<&String> = lists.flatten().collect();
+        (0..self.budgets.len())
+            .map(BudgetId)
+            .filter(|id| names.contains(&self.budgets[*id].to_string()))
+            .collect()
+    }
+
+    /// Applies kup's own rules to the workloads whose PDB some drains bypass.
+    pub(crate) fn expect_bypass(&mut self, turns: &[Turn]) {
+        for budget in self.bypassed_by(turns) {
+            for app in &self.budgets[budget].apps {
+                self.apps[*app].is_bypassed = true;
+            }
+        }
+    }
+
+    /// Returns the PDB of a pod if a drain bypasses it. A pod with several PDBs is never deleted.
+    pub(super) fn bypassed_budget(&self, pod: PodId, drain: &DrainStep) -> Option<BudgetId> {
+        let [budget] = self.pods[pod].budgets[..] else { return None };
+        let mut names = drain.bypass_pdbs.iter().flatten();
+        names.any(|name| *name == self.budgets[budget].to_string()).then_some(budget)
+    }
+
+    pub(super) fn bypass_costs(&self, turns: &[Turn], impacts: &[Impact]) -> Vec<Bypass> {
+        let mut all = Vec::new();
+        for id in self.bypassed_by(turns) {
+            let budget = &self.budgets[id];
+            let is_own =
+                |impact: &&Impact| budget.apps.iter().any(|app| self.apps[*app].name == impact.application);
+            all.push(Bypass {
+                budget: budget.to_string(),
+                operator: budget.operator.map(|operator| operator.name.to_string()),
+                workloads: impacts.iter().filter(is_own).cloned().collect(),
+            });
+        }
+        all
+    }
+
+    /// Returns the value of `bypass_pdbs` that also covers the blocking PDBs that never allow an eviction. A PDB with an unhealthy
+    /// pod is left out, because one more deletion can break a quorum. An operator's PDB has its own advice.
+    pub(super) fn bypass_proposal(&self, seen: &Seen) -> Vec<String> {
+        let mut drains = seen.turns.iter().filter_map(|turn| turn.drain.as_ref());
+        if drains.any(|drain| drain.bypass_pdbs.is_none()) {
+            return Vec::new();
+        }
+
+        let mut all = self.bypassed_by(&seen.turns);
+        for blocked in &seen.blocked {
+            let [id] = blocked.budgets[..] else { continue };
+            let budget = &self.budgets[id];
+            let is_healthy = budget.healthy >= budget.expected && blocked.webhook.is_none();
+            if budget.never.is_some() && is_healthy && !budget.is_managed() {
+                all.insert(id);
+            }
+        }
+        all.into_iter().map(|id| self.budgets[id].to_string()).collect()
+    }
+}
