@@ -141,4 +141,6 @@ pub enum Property {
     AwaitsPods,
     /// It waits for the rollout of one workload.
     AwaitsRollout,
+    /// Its check already accounts for the plan's earlier upgrades, so they create no work for it.
+    LooksAhead,
 }

@@ -173,7 +173,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     (
         "property",
         "a trait used by checks and forecasts: restarts_runtime, changes_packages, configures_kubelet, \
-         writes_static_pods, installs_addon, awaits_workloads, awaits_pods or awaits_rollout",
+         writes_static_pods, installs_addon, awaits_workloads, awaits_pods, awaits_rollout or looks_ahead",
     ),
     ("takes", "the verb's typical duration: `takes 23s`, `takes 7s on control_plane`"),
     ("rights", "the RBAC permissions that the verb needs: `rights \"get patch nodes\"`, or `rights none`"),

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
-use dsl::program::{Effect, Role};
+use dsl::program::{Effect, Property, Role};
 use dsl::value::{Minor, Value, Version};
 
 use super::order::{Order, Sweep, number};
@@ -50,6 +50,7 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
         sweep.note(id, series);
         if let Some(earlier) = last_of_series[series].replace(id)
             && runs_after_another
+            && !plan.step(id).has(Property::LooksAhead)
             && plan.step(earlier).args != plan.step(id).args
         {
             previous[id.0 as usize] = Some(earlier);
