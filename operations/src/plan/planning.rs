@@ -30,7 +30,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::checks::{gone, needs};
+use crate::plan::checks::{gone, in_place, needs};
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::timetable::Timetable;
 use crate::plan::{accept, applications};
@@ -260,7 +260,8 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     leave_out_budget_check(&mut plan, &mut probes);
     let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
     needs::check(&mut plan, &session, &mut blockers, &fails_now, &mut risks).await;
-    let violations = law::violations(&plan, &session.inventory);
+    let mut violations = law::violations(&plan, &session.inventory);
+    blockers.extend(in_place::blocker(&plan, &mut violations));
     let unsendable = driver::unsendable(&plan, &session.secrets).await;
 
     Ok(Planned {
@@ -319,12 +320,13 @@ fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
 /// the result itself is wanted, or another tool evicts the pods.
 fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
     let mut drains = plan.steps.iter().filter(|step| step.drains()).peekable();
-    if drains.peek().is_none() || drains.any(|drain| drain.work.is_wanted()) {
+    let is_in_place = in_place::is_set(plan);
+    if (drains.peek().is_none() && !is_in_place) || drains.any(|drain| drain.work.is_wanted()) {
         return;
     }
 
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == Kind::DrainCheck && probes.get(&id).is_some_and(Result::is_err) {
+        if step.kind == Kind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
             step.work = Work::NotNeeded("no node is drained".to_string());
             probes.remove(&id);
         }

@@ -9,6 +9,7 @@ mod commands;
 pub mod drains;
 pub(super) mod gone;
 mod hosts;
+pub(super) mod in_place;
 mod logins;
 pub(super) mod losses;
 pub(super) mod needs;
@@ -36,6 +37,7 @@ const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
     drains::cordoned_nodes,
     drains::stopped_applications,
     drains::other_findings,
+    in_place::warning,
     pace::tight_window,
     pace::small_batch,
     gone::ready_node,

@@ -1,0 +1,67 @@
+//! Explains the `in_place` setting of kubeadm upgrades: its cost, and why it is refused. The law `drain-first` decides which
+//! changes need a drain.
+
+use std::collections::HashSet;
+
+use dsl::value::Value;
+use engine::claim::Name;
+use engine::law::{Law, Violation};
+use engine::plan::{Plan, StepId};
+use engine::problem::{Advice, Failure, Remedy};
+use stdlib::args::{K3sArgs, VerbArgs};
+
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
+use crate::wording::count;
+
+const SETTING: &str = "in_place";
+
+/// Returns whether the whole run skips its drains.
+pub(crate) fn is_set(plan: &Plan) -> bool {
+    plan.params.get(SETTING) == Some(&Value::Bool(true))
+}
+
+/// Replaces the violations that the setting causes with one blocker, because their advice is to edit the playbook.
+pub(crate) fn blocker(plan: &Plan, violations: &mut Vec<Violation>) -> Option<(StepId, Failure)> {
+    if !is_set(plan) {
+        return None;
+    }
+    let id = violations.iter().find(|broken| broken.law == Law::DrainFirst)?.step;
+    let node = plan.step(id).node.as_deref()?;
+    violations.retain(|broken| broken.law != Law::DrainFirst);
+
+    let text = format!(
+        "{node} must be drained for this step: `{SETTING}` allows only a patch upgrade, without a container runtime change"
+    );
+    let hint = Advice::new("let kup drain the nodes: ", Remedy::set(SETTING, false), "");
+    Some((id, Failure::last(text).with_hint(hint).for_certain()))
+}
+
+/// Warns about kubelets that are upgraded without a drain. An extension can set `in_place` for only some nodes.
+pub(super) fn warning(planned: &Planned) -> Vec<Reason> {
+    let plan = &planned.plan;
+    // k3s has a parameter with the same name, which is on by default for a single node.
+    if !plan.params.contains_key(SETTING) || plan.steps.iter().any(|step| K3sArgs::of_step(step).is_some()) {
+        return Vec::new();
+    }
+
+    let mut drained = HashSet::new();
+    let mut upgraded = HashSet::new();
+    for step in &plan.steps {
+        drained.extend(Name::Drained.subject_in(&step.ensures));
+        if step.changes() {
+            upgraded.extend(Name::KubeletInstalled.subject_in(&step.ensures));
+        }
+    }
+    let nodes = upgraded.difference(&drained).count();
+    if nodes == 0 {
+        return Vec::new();
+    }
+
+    let text = format!(
+        "{} will be upgraded without a drain: pods can briefly become unready while the kubelet restarts, or stay down if it \
+         fails, and PDBs do not protect them",
+        count(nodes, "node")
+    );
+    vec![Reason::new(Topic::Drains, SETTING, text)]
+}
