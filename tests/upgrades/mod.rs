@@ -1,6 +1,7 @@
 //! What the shipped upgrades do to the nodes of simulated clusters.
 
 mod container_runtime;
+mod far_behind;
 mod in_place;
 mod joined_nodes;
 mod runtime_socket;

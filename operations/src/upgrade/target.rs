@@ -1,6 +1,6 @@
 //! Chooses the exact version and the playbook of an upgrade. The checks of the playbook decide whether it is possible.
 
-use dsl::value::Version;
+use dsl::value::{Minor, Version};
 use dsl::written::Release;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
@@ -12,7 +12,7 @@ use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
 use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster};
-use crate::{Context, Error, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// A version with the playbook that leads to it.
 pub struct Target {
@@ -37,9 +37,28 @@ pub fn parse(text: &str) -> Result<Release> {
     })
 }
 
+/// Fails if a kubeadm cluster is too old to reach the first release in kup's tables.
+pub fn must_be_supported(cluster: &KnownCluster) -> Result<()> {
+    let Some(first) = cluster.inventory.releases.releases.first() else { return Ok(()) };
+    let oldest = Minor { minor: first.minor.saturating_sub(1), ..first.minor() };
+    if cluster.kind != ClusterKind::Kubeadm || cluster.version.minor() >= oldest {
+        return Ok(());
+    }
+    let message = format!(
+        "the cluster runs {}, but kup supports {oldest} and later; first upgrade it to {oldest} with kubeadm, one minor version at a time",
+        cluster.version
+    );
+    Err(Error::new(Exit::Blocked, message))
+}
+
 impl Target {
     /// Chooses the target for a cluster.
     pub fn choose(cluster: &KnownCluster, wanted: &Release) -> Result<Target> {
+        // An exact version within one hop needs no release table.
+        if !matches!(wanted, Release::Patch(to) if to.minor <= cluster.version.minor + 1) {
+            must_be_supported(cluster)?;
+        }
+
         let mut reasons = Vec::new();
         let mut warning = None;
         let mut version = match (wanted, cluster.kind) {

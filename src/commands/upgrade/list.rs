@@ -12,7 +12,7 @@ use operations::plan::request::RunRequest;
 use operations::plan::verdict::{Reason, Verdict};
 use operations::prepare::Connection;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
-use operations::upgrade::target::Target;
+use operations::upgrade::target::{Target, must_be_supported};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use serde::Serialize;
@@ -57,6 +57,7 @@ struct Row {
 pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     let args = &typed.options();
     let cluster = &read_cluster(&cli.context, args)?;
+    must_be_supported(cluster)?;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();

@@ -9,6 +9,7 @@ use kube::api::ObjectMeta;
 
 use super::listing;
 use crate::api::{images_of, without_tag};
+use crate::components::installers::is_kubeadm;
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
@@ -90,12 +91,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.warnings.extend(unseen_sets.into_iter().chain(unseen_deployments));
 
     let to_rke2 = args::version(cx, "to").is_ok_and(|to| to.vendor.starts_with(RKE2.mark));
+    let stops = stops_before(&cx.inventory, to);
+    let first_move = first_move(&found, &stops, to);
     let mut known = Vec::new();
     for Found { addon, release, is_of_rancher } in found {
         let addon = &TABLE.addon[addon];
         let name = format!("{} {release}", addon.name).trim_end().to_string();
         match addon.judge(&release, to) {
-            Verdict::Fits => {}
+            Verdict::Fits => {
+                if let Some(stop) = stops.iter().rfind(|stop| !addon.allows(&release, **stop)) {
+                    findings.note(format!("{name} is not tested with {stop}, an intermediate version"));
+                }
+            }
             Verdict::Note(text) => findings.note(format!("{name} {text}")),
             Verdict::Untested(text) if to_rke2 && is_of_rancher => {
                 findings.note(format!("{name} {text}, but RKE2 upgrades the add-ons that it installed"));
@@ -103,7 +110,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Verdict::Untested(text) => {
                 let finding = ADDON.at(&addon.name, format!("{name} {text}; see {}", addon.source));
                 let hint = addon.hint.as_ref().filter(|_| addon.releases.iter().all(|tested| tested.to < to));
-                findings.put(refuse, finding.with_hint(hint.cloned().unwrap_or_default()));
+                let hint = match (&first_move, hint) {
+                    (Some(first), Some(own)) => format!("{first}; {own}"),
+                    (_, own) => own.cloned().unwrap_or_default(),
+                };
+                findings.put(refuse, finding.with_hint(hint));
             }
         }
         known.push(name);
@@ -114,7 +125,40 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         true => "the cluster has no known add-ons".to_string(),
         false => format!("add-ons: {}", known.join(", ")),
     };
-    findings.conclude(summary, "upgrade these add-ons first")
+    findings.conclude(summary, first_move.as_deref().unwrap_or("upgrade these add-ons first"))
+}
+
+/// Returns the intermediate minor versions of an upgrade. Only a kubeadm cluster can pass several in one run.
+fn stops_before(cluster: &Inventory, to: Minor) -> Vec<Minor> {
+    let Some(from) = cluster.version.as_ref().filter(|_| is_kubeadm(cluster)) else { return Vec::new() };
+    (from.minor + 1..to.minor).map(|minor| Minor { minor, ..to }).collect()
+}
+
+/// Returns how to begin an upgrade during which add-ons must change. Often no release supports both ends, so the
+/// cluster first goes as far as all add-ons allow.
+fn first_move(found: &BTreeSet<Found>, stops: &[Minor], to: Minor) -> Option<String> {
+    let next = *stops.first()?;
+    let mut limits: Vec<(&Addon, Option<Minor>)> = Vec::new();
+    for Found { addon, release, .. } in found {
+        let addon = &TABLE.addon[*addon];
+        if !release.is_empty() && !addon.allows(release, to) {
+            limits.push((addon, stops.iter().copied().rfind(|stop| addon.allows(release, *stop))));
+        }
+    }
+
+    let furthest = limits.iter().map(|(_, limit)| *limit).min()?;
+    let mut upgrades = Vec::new();
+    for (addon, _) in limits.iter().filter(|(_, limit)| *limit == furthest) {
+        let at = furthest.unwrap_or(Minor { minor: next.minor - 1, ..next });
+        upgrades.push(addon.upgrade_at(at));
+    }
+    upgrades.dedup();
+
+    let upgrades = upgrades.join(" and ");
+    Some(match furthest {
+        Some(stop) => format!("run `kup upgrade {stop}` first, then upgrade {upgrades}, and plan {to} again"),
+        None => format!("upgrade {upgrades} first, and plan {to} again"),
+    })
 }
 
 /// An add-on in the cluster.
@@ -154,6 +198,18 @@ impl Addon {
             path == name || path.ends_with(&format!("/{name}")) || last == name.replace('/', "-")
         };
         self.images.iter().any(is) && !self.except.iter().any(is)
+    }
+
+    fn allows(&self, release: &str, to: Minor) -> bool {
+        !matches!(self.judge(release, to), Verdict::Untested(_))
+    }
+
+    /// Names the newest release that supports both a minor version and the next one: `Calico to 3.31`.
+    fn upgrade_at(&self, at: Minor) -> String {
+        match self.releases.iter().rfind(|tested| tested.from <= at && at < tested.to) {
+            Some(tested) => format!("{} to {}", self.name, tested.release),
+            None => self.name.clone(),
+        }
     }
 
     /// Compares a release with a minor release of Kubernetes.

@@ -58,7 +58,10 @@ fn all_upgrades_accept_the_same_settings() {
         "batch canary soak canary_question drain_timeout grace window failures",
     );
     accepts(kubeadm, "move_once early patches mirror key lost skip_phases unsaved candidates");
-    accepts("kubeadm-minor kubeadm-patch kubeadm-and-os", "addons charts conflicts");
+    accepts("kubeadm-minor kubeadm-and-os", "addons charts conflicts");
+    let of_minor = settings("kubeadm-minor").join(" ");
+    accepts("kubeadm-hops", &of_minor);
+    accepts("kubeadm-patch", &of_minor.replace(" way_back", ""));
     accepts("preflight", "windows_from");
     assert!(!settings("kubeadm-patch").contains(&"way_back".to_string()));
 }

@@ -524,7 +524,11 @@ impl<'p> Draft<'p> {
 
     /// Adds a finding. Several lanes with the same finding report it only once.
     fn find(&mut self, finding: Diagnostic) {
-        if !self.findings.contains(&finding) {
+        // A missing upgrade path is one problem, however many lines ask for it.
+        let is_same = |known: &Diagnostic| {
+            *known == finding || (known.code == code::K0318 && known.message == finding.message)
+        };
+        if !self.findings.iter().any(is_same) {
             self.findings.push(finding);
         }
     }
