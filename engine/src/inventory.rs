@@ -271,6 +271,13 @@ impl Inventory {
         }
         rest
     }
+
+    /// Returns a version, or the newest patch of its minor version if a node already runs a newer one.
+    pub fn newest_patch(&self, version: &Version) -> Version {
+        let running = self.nodes.values().flat_map(|node| node.kubelet.iter().chain(&node.apiserver));
+        let patches = running.filter(|other| other.minor() == version.minor()).map(Version::release);
+        patches.fold(version.clone(), Ord::max)
+    }
 }
 
 /// Returns the version in a release of Linux, such as `6.8.0-60-generic`, `6.1.21+` or `5.15.167.4-microsoft`.
@@ -356,8 +363,13 @@ impl Facts for Inventory {
     fn hops(&self, to: &Version) -> Result<Vec<Value>, String> {
         let apiserver = self.version.as_ref().ok_or("the API server version is unknown")?;
         let kubelet = self.nodes.values().filter_map(|node| node.kubelet.as_ref()).min();
-        let hops = self.releases.upgrade_path(apiserver, kubelet, to)?;
+        let mut hops = self.releases.upgrade_path(apiserver, kubelet, to)?;
         let last = hops.len().saturating_sub(1);
+        // kup chooses the intermediate versions, so they must not downgrade a node.
+        for hop in &mut hops[..last] {
+            hop.version = self.newest_patch(&hop.version);
+        }
+
         let hop = |(i, hop): (usize, UpgradeStop)| {
             let fields = [
                 ("version", Value::Version(hop.version)),

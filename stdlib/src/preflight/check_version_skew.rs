@@ -31,7 +31,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     // A patch must not end the way back of an upgrade that is still on its way.
     let oldest = if is_patch { target.minor() } else { emulation::before(&target) };
     emulation::check_servers(&kube, &target, oldest).await?;
-    // A left-out node that violates the policy is only a note and does not stop the upgrade.
+    // Only `kubeadm upgrade apply` fails because of an excluded node, and the plan checks that step.
     for name in &cluster.excluded {
         let kubelet = all.nodes.get(name).and_then(|node| node.kubelet.as_ref());
         if let Some(late) = kubelet.and_then(|kubelet| too_old(name, &kubelet.release(), &target.release())) {
@@ -194,6 +194,7 @@ fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<()
     }
     // Every playbook that upgrades kubelets refuses one that is already too old for the control plane. Only a new node helps.
     let (too_late, _) = old_for(newest);
+    let newest = cluster.newest_patch(newest);
     let (what, command) = match too_late.first() {
         Some(node) => (
             format!("replace these nodes with new ones ({})", too_late.join(", ")),
