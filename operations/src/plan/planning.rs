@@ -1,13 +1,13 @@
 //! The definition of a plan: inventory, parameters, steps, probes, expected work and laws, in this order. `kup plan`,
 //! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Expr, ExprKind, Kind, Program};
+use dsl::program::{Effect, Expr, ExprKind, Kind, Program, Role};
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
@@ -32,6 +32,7 @@ use crate::environment::secrets;
 use crate::library::access::needs_root;
 use crate::plan::checks::{gone, in_place, needs};
 use crate::plan::estimate::{Durations, Estimate};
+use crate::plan::names::step_name;
 use crate::plan::timetable::Timetable;
 use crate::plan::{accept, applications};
 use crate::record::cluster_name::ClusterName;
@@ -258,6 +259,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     };
     let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
     leave_out_budget_check(&mut plan, &mut probes);
+    in_place::keep_runtimes(&mut plan, &probes);
     let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
     needs::check(&mut plan, &session, &mut blockers, &fails_now, &mut risks).await;
     let mut violations = law::violations(&plan, &session.inventory);
@@ -345,13 +347,17 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
 
     // A check that can be skipped does not block the run. If a check failed because a mirror or an API is
     // down, the run waits for it when the step starts.
-    let (blockers, risks) = failed.into_iter().partition(|(id, failure)| {
+    let (mut blockers, risks): (Failed, Failed) = failed.into_iter().partition(|(id, failure)| {
         let step = plan.step(*id);
         // A run on plain hosts never connects to a cluster, even if an earlier command starts one.
         let lacks_cluster = *failure == stdlib::api::no_cluster();
         let counts = step.preflight || lacks_cluster || (failure.certain && !may_be_repaired(plan, *id));
         counts && !step.maybe && !failure.is_busy()
     });
+
+    // The first hop of an upgrade repeats checks of the preflight.
+    let mut seen = HashSet::new();
+    blockers.retain(|(id, failure)| seen.insert((step_name(plan, *id), failure.message.clone())));
     (blockers, fails_now, risks)
 }
 
@@ -361,12 +367,15 @@ fn without_warning_lines(failure: &Failure) -> Failure {
     Failure { output: lines.join("\n"), ..failure.clone() }
 }
 
-/// Returns whether a command of the user runs before a step. Such a command could fix the problem. An attached command has
+/// Returns whether a command of the user or a downgrade runs before a step. Either could fix the problem. An attached command has
 /// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    let installs = plan.step(id).arg(Role::Downgrade).is_some();
+    let may_repair = |step: &Step| {
+        (step.kind == Kind::Command || (installs && step.may_downgrade())) && step.work.is_wanted()
+    };
     let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);
-    plan.ids().take(id.0 as usize).any(|other| is_command(plan.step(other)) && counts(other))
+    plan.ids().take(id.0 as usize).any(|other| may_repair(plan.step(other)) && counts(other))
 }
 
 /// The results of the rehearsal of a plan, besides broken laws.

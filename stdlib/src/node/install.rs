@@ -1,5 +1,6 @@
 //! `install`: installs Kubernetes packages of one version, with their holds. Its undo also restarts the kubelet.
 
+use crate::components::configuration::CLUSTER;
 use crate::node::restart_kubelet;
 use crate::packages::installation::{self, Before, Undone};
 use crate::packages::{Package, Packages, checked_name, kubernetes, old_packages};
@@ -25,9 +26,10 @@ impl Action for Install {
             .map(|p| kubernetes(&p.version).map_or_else(|| p.version.clone(), |v| v.to_string()))
             .collect();
         now.dedup();
-        let lower = installed.iter().any(|p| kubernetes(&p.version).is_some_and(|now| now > version));
-        if lower && !may_go_down(cx) {
-            return Err(newer(&host, "packages", &version));
+        let ahead = newer_packages(installed, &version);
+        let lower = !ahead.is_empty();
+        if lower && !may_go_down(cx, &version).await? {
+            return Err(newer(&host, &format!("packages ({})", ahead.join(", ")), &version));
         }
         if !lower && args::is(cx, "down", "only") && !installed.iter().all(fits) {
             return Ok(done(format!("{} not newer than {version}", names.join(", "))));
@@ -64,16 +66,35 @@ impl Action for Install {
     }
 }
 
-/// Returns whether a step may install an older version.
-pub(crate) fn may_go_down(cx: &Context) -> bool {
-    args::is(cx, "down", "allow") || args::is(cx, "down", "only")
+/// Returns the names of the packages that are newer than a version.
+fn newer_packages<'p>(installed: &'p [Package], version: &Version) -> Vec<&'p str> {
+    let is_newer = |package: &&Package| kubernetes(&package.version).is_some_and(|now| now > *version);
+    installed.iter().filter(is_newer).map(|package| package.name.as_str()).collect()
+}
+
+/// Returns whether a step may install an older version. kubeadm runs no service, so it may go down to any version that the
+/// cluster has not passed.
+pub(crate) async fn may_go_down(cx: &Context, version: &Version) -> Result<bool> {
+    if args::is(cx, "down", "allow") || args::is(cx, "down", "only") {
+        return Ok(true);
+    }
+    let Some(kube) = &cx.ports.kube else { return Ok(false) };
+    if names(cx)? != ["kubeadm"] {
+        return Ok(false);
+    }
+
+    let stored = if_available(CLUSTER.find(kube).await)?.flatten();
+    Ok(stored.and_then(|stored| stored.version()).is_some_and(|configured| configured <= *version))
 }
 
 /// Returns the failure of a step that would go back without `down=allow`. `what` are the packages or the programs.
 pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
-    Failure::last(format!("{} has {what} newer than {version}", host.name)).with_hint(
-        "specify the same or a newer version; to downgrade, set `down=allow` or use std/rollback-worker",
-    )
+    Failure::last(format!("{} has {what} newer than {version}", host.name))
+        .with_hint(
+            "reinstall the version that the node runs, or upgrade to a newer one; to downgrade the node, use \
+         std/rollback-worker, or `install down=allow` in your own playbook",
+        )
+        .for_certain()
 }
 
 /// Finds the packages of a version in the repository of a host.

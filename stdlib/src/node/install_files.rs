@@ -18,7 +18,7 @@ impl Action for Install {
         let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
             return Ok(done(format!("{} has {version}", host.name)));
         };
-        if *newest > version && !install::may_go_down(cx) {
+        if *newest > version && !install::may_go_down(cx, &version).await? {
             return Err(install::newer(&host, "binaries", &version));
         }
         if *newest < version && args::is(cx, "down", "only") {

@@ -127,10 +127,35 @@ pub(super) fn surpassed(
 
     // The restarts, checks and downloads for a surpassed version have no work either.
     if surpassed.contains(&true) {
+        keep_needed_tools(plan, probes, &mut surpassed);
         add_followers(plan, order, &mut surpassed);
         add_helpers(plan, probes, &mut surpassed);
     }
     surpassed
+}
+
+/// Keeps the installation of a tool that is ahead of its node, such as kubeadm: the node still needs the older version, and the
+/// verb, which refuses unsafe downgrades, has agreed to this one.
+fn keep_needed_tools(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpassed: &mut [bool]) {
+    let mut needed = HashSet::new();
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        if !helps(step) && !surpassed[id.0 as usize] && !is_done(probes.get(&id)) {
+            needed.insert((version(step), step.node.as_deref()));
+        }
+    }
+
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| !helps(step)) {
+        let has_agreed = step.traits.param(Role::Downgrade).is_some()
+            && matches!(probes.get(&id), Some(Ok(Check::Needs { .. })));
+        if has_agreed && needed.contains(&(version(step), step.node.as_deref())) {
+            surpassed[id.0 as usize] = false;
+        }
+    }
+}
+
+/// Returns whether a step only helps another one to bring a version.
+fn helps(step: &Step) -> bool {
+    step.effect == Effect::Reads || step.prepares || Name::Repository.is_in(&step.ensures)
 }
 
 /// Adds the steps without a version, such as `restart kubelet`. They bring the version of the last step that they follow.
@@ -150,8 +175,6 @@ fn add_followers(plan: &Plan, order: &Order, surpassed: &mut [bool]) {
 /// Decides about the steps that only help to bring a version: checks, downloads and package repositories. They have no work
 /// if the version is surpassed, and no other step brings it to the same node.
 fn add_helpers(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpassed: &mut [bool]) {
-    let helps =
-        |step: &Step| step.effect == Effect::Reads || step.prepares || Name::Repository.is_in(&step.ensures);
     // Whether a step still brings a version to a node, or to any node.
     let mut is_wanted: HashMap<(String, Option<&str>), bool> = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| !helps(step)) {
