@@ -58,7 +58,12 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
         allows_candidates: run
             .args
             .has(&["--allow-experimental-upgrades", "--allow-release-candidate-upgrades"]),
-        kubelets: w.nodes.values().filter_map(kubelet).collect(),
+        kubelets: w
+            .nodes
+            .values()
+            .filter(|host| w.store.get("nodes", "", &host.name).is_some())
+            .filter_map(kubelet)
+            .collect(),
     });
     run.say(messages::versions(versions.cluster, run.version));
     versions.check(to, force)?;
