@@ -136,6 +136,8 @@ kinds! {
     DANGEROUS_LOSS: "dangerous-loss", Node, never "the cluster would lose data or stop working";
     /// The kubeconfig of a kubelet has a certificate that has expired, or that belongs to another user.
     KUBELET_CERTIFICATE: "kubelet-certificate", Node;
+    /// A control plane certificate expires soon, or before the upgrade renews it.
+    CERTIFICATE_EXPIRY: "certificate-expiry", Node;
     /// The static pod folder of a node has a second file for the same pod.
     STRAY_MANIFEST: "stray-manifest", Node;
     /// A folder of patches for kubeadm is missing on a node, or differs between nodes.

@@ -14,6 +14,7 @@ use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
 use crate::plan::checks::drains::advise_on_budgets;
 use crate::plan::checks::losses::join_refusals;
+use crate::plan::checks::needs;
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::planning::Planned;
 use crate::plan::timetable::Timetable;
@@ -38,6 +39,7 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
         }
     }
 
+    needs::check_forecast(planned, &cx.global).await;
     join_refusals(&mut planned.blockers, &planned.drains.losses);
     join_refusals(&mut planned.risks, &planned.drains.losses);
     advise_on_budgets(planned, &cx.global);

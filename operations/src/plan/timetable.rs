@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dsl::program::{Effect, Kind};
 use dsl::window::Window;
-use engine::plan::{self, Plan, ScopeId, Step, Work};
+use engine::plan::{self, Plan, ScopeId, Step, StepId, Work};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::Pace;
 
@@ -54,6 +54,8 @@ pub struct Timetable {
     pub for_pods: u64,
     /// The times of a run that starts now, if it needs maintenance windows.
     pub in_windows: Option<InWindows>,
+    /// When each change starts, in milliseconds from now. This includes the waits for maintenance windows.
+    pub(super) starts: Vec<(u64, StepId)>,
     /// The earlier run that has measured the durations of the steps.
     earlier_run: Option<String>,
 }
@@ -69,6 +71,7 @@ pub struct InWindows {
     pub ends_at_worst: Option<String>,
     /// The window that closes too early, if this happens only at the slow pace.
     pub(super) tight: Option<String>,
+    starts: Vec<(u64, StepId)>,
 }
 
 impl InWindows {
@@ -86,6 +89,7 @@ impl InWindows {
             ends: clock(usual.end),
             ends_at_worst: usual.has_upper_limit(plan).then(|| clock(slow.end.max(usual.end))),
             tight: tight.map(|(window, _)| window),
+            starts: usual.changes,
         })
     }
 }
@@ -134,7 +138,9 @@ impl Timetable {
             });
         }
 
+        let in_windows = InWindows::new(planned, estimate);
         Timetable {
+            starts: in_windows.as_ref().map_or(&estimate.changes, |times| &times.starts).clone(),
             stages,
             whole: Estimated { time: estimate.end, is_complete },
             unknown: unknown.into_iter().map(str::to_string).collect(),
@@ -142,7 +148,7 @@ impl Timetable {
             range,
             work: estimate.work + estimate.for_pods,
             for_pods: estimate.for_pods,
-            in_windows: InWindows::new(planned, estimate),
+            in_windows,
             earlier_run: planned.durations.earlier_run.clone(),
         }
     }

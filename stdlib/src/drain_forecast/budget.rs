@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use serde_json::json;
 
-use super::ids::{AppId, BudgetId};
+use super::ids::{AppId, BudgetId, PodId};
 use super::stranded::Stranded;
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
@@ -71,6 +71,10 @@ pub(super) struct BudgetState {
     /// Why the first pod that is not Ready is not.
     sick: Option<Reason>,
     pub(super) stranded: Stranded,
+    /// The pods that have been failing for a long time before the run.
+    pub(super) failing: Vec<PodId>,
+    /// The pods that have no node before the run.
+    pub(super) unscheduled: Vec<PodId>,
     /// How often its pods had to be counted again.
     counted: u32,
     pub(super) change: BudgetChange,

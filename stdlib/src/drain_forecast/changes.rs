@@ -88,6 +88,16 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     drains
 }
 
+/// Returns the names of the budgets that are certain to block a drain at every pace.
+pub(super) fn blocking_budgets(cluster: &Cluster, all: &[&Seen]) -> BTreeSet<String> {
+    let certain = |seen: &&Seen| -> BTreeSet<BudgetId> {
+        let blocked = seen.blocked.iter().filter(|pods| pods.is_certain);
+        blocked.flat_map(|pods| pods.budgets.iter().copied()).collect()
+    };
+    let always = all.iter().map(certain).reduce(|one, other| &one & &other).unwrap_or_default();
+    always.into_iter().map(|budget| cluster.budgets[budget].to_string()).collect()
+}
+
 impl PlanForecast {
     /// Returns all that slows down or blocks the drains.
     pub fn causes(&self) -> impl Iterator<Item = &Cause> {

@@ -63,7 +63,7 @@ pub struct Cluster {
     pub(super) waits: bool,
     /// See [`Plan::allows_overlap`].
     pub(super) allows_overlap: bool,
-    read_at: Duration,
+    pub(super) read_at: Duration,
     daemon_sets: BTreeSet<String>,
     volumes: Volumes,
     webhooks: Vec<(Webhook, Vec<String>)>,
@@ -172,6 +172,11 @@ impl Cluster {
         }
         for budget in &budgets {
             self.budgets[*budget].add(app, pod, is_ready);
+            if spec.node_name.is_none() {
+                self.budgets[*budget].unscheduled.push(PodId(self.pods.len()));
+            } else if !is_ready && self.keeps_failing(pod) {
+                self.budgets[*budget].failing.push(PodId(self.pods.len()));
+            }
         }
         self.describe_app(app, pod, spec, !budgets.is_empty());
         self.apps[app].has_young_pod |= is_young;
@@ -205,6 +210,17 @@ impl Cluster {
             grace: spec.termination_grace_period_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(30),
             migration: drained.migration.clone(),
         });
+    }
+
+    /// Returns whether a pod that is not Ready has failed for long. One that is Ready between its crashes lets a drain finish.
+    fn keeps_failing(&self, pod: &Pod) -> bool {
+        // Three times the kubelet's longest restart backoff, in seconds.
+        const LONG: u64 = 15 * 60;
+
+        let changed = api::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref());
+        let Some(since) = changed.or(pod.metadata.creation_timestamp.as_ref()) else { return false };
+        let down_for = self.read_at.as_secs().saturating_sub(since.0.as_second().unsigned_abs());
+        health::pod::has_failed(pod) && down_for > LONG + startup_allowance(pod).as_secs()
     }
 
     /// Returns whether a pod that is not Ready is young, and shows no sign of a failure.

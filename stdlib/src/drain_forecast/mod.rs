@@ -156,6 +156,8 @@ pub struct PlanForecast {
     pub order: Option<BetterOrder>,
     /// The applications that stop only because of the size of a batch, each with the key of a drain.
     pub stopped: Vec<(String, Finding)>,
+    /// The PDBs that are certain to block a drain, each as `NAMESPACE/NAME`.
+    pub blocking_budgets: BTreeSet<String>,
     /// The accepted findings with which a drain evicts the last ready pod of an application.
     pub given_up: Vec<String>,
     /// Why the forecast does not consider some objects, or why there is none.
@@ -192,6 +194,10 @@ impl PlanForecast {
 
         self.drains = changes::propose(cluster, usual);
         self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
+        // A provider or an autoscaler adds nodes.
+        if self.replacement.is_none() && !self.has_autoscaler {
+            self.blocking_budgets = changes::blocking_budgets(cluster, all);
+        }
         let can_choose = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
         if can_choose && self.drains.len() <= order::MOST_DRAINS {
             self.order = order::better(cluster, inventory, &usual.turns, &self.drains);

@@ -107,6 +107,13 @@ pub(super) struct Demand {
 }
 
 impl Demand {
+    /// Returns whether a required anti-affinity keeps the pod away from the other replicas.
+    pub(super) fn repels_itself(&self) -> bool {
+        self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Apart) && self.terms.contains(&rule.term))
+    }
+}
+
+impl Demand {
     /// Returns whether the pod must be near other pods.
     pub(super) fn needs_neighbours(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Near))
@@ -148,11 +155,10 @@ impl Placement {
 
     /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
     pub(super) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
-        let repels = |rule: &Rule| matches!(rule.kind, RuleKind::Apart) && demand.terms.contains(&rule.term);
         let fills = |node: NodeId| {
             demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
         };
-        self.is_pinned(demand) || demand.rules.iter().any(repels) || node.is_some_and(fills)
+        self.is_pinned(demand) || demand.repels_itself() || node.is_some_and(fills)
     }
 
     /// Returns whether volumes, node affinity or taints leave a pod no second node.

@@ -15,6 +15,8 @@ pub(super) struct Stranded {
     /// A node that is down, and whose pod has a replacement. It only matters while a pod is unschedulable.
     replaced: Option<(String, Absence)>,
     has_unschedulable: bool,
+    /// The number of stateful pods on lost nodes. Kubernetes does not replace them.
+    pub(super) lost: usize,
     /// An unschedulable pod of a stateful workload. Deleting a lost node leaves one if no other node can run it.
     stateful: Option<String>,
 }
@@ -26,6 +28,7 @@ impl Stranded {
             let is_replaced = pod.metadata.deletion_timestamp.is_some() && !is_stateful;
             let known = if is_replaced { &mut self.replaced } else { &mut self.held };
             *known = Some((node.to_string(), absence));
+            self.lost += usize::from(is_stateful && absence == Absence::Lost);
         } else if health::pod::unschedulable(pod).is_some() {
             self.has_unschedulable = true;
             if is_stateful {

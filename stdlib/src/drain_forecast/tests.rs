@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use super::*;
 
 mod applications;
+mod certainty;
 mod webhooks;
 
 /// The objects of a small cluster.

@@ -7,7 +7,7 @@ use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
 use crate::verb::*;
 
-const AUTHORITY: &str = "kubeadm does not renew CA certificates: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
+pub(super) const AUTHORITY: &str = "kubeadm does not renew CA certificates: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
 
 /// Implements `check certificates`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {

@@ -43,7 +43,7 @@ fn a_plan_says_which_outage_a_proposed_change_causes() {
         [[budget]]\nname = \"web\"\nmax_unavailable = 1\n[[budget]]\nname = \"pay\"\nmin_available = 2\n";
     let kup = Kup::new().with("p.toml", shape);
     let plan = kup.run("plan std/kubeadm-minor --set target=v1.34.2 --sim p.toml");
-    plan.prints("After that change, default/web runs 0 of 4 replicas until the node is back\n")
+    plan.says("After that change, default/web runs 0 of 4 replicas until the node is back\n")
         .says("After that change, default/pay runs 0 of 2 replicas until the node is back\n");
 }
 

@@ -1,7 +1,7 @@
 //! Describes the forecast of the drains: which nodes are slow or blocked, why, and what to change.
 
-use engine::plan;
-use engine::plan::StepId;
+use dsl::program::{Kind, Property};
+use engine::plan::{self, Step, StepId};
 use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
@@ -9,7 +9,8 @@ use stdlib::drain_forecast::{
     is_refusal,
 };
 
-use stdlib::finding::is_about_budget;
+use stdlib::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, is_about_budget};
+use stdlib::preflight::of_plan::{Found, is_inevitable};
 
 use crate::options::GlobalOptions;
 use crate::plan::planning::Planned;
@@ -57,6 +58,41 @@ pub(crate) fn certain_pauses(forecast: &PlanForecast) -> Vec<Advice> {
     let pauses = forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause && danger.certain);
     all.extend(pauses.map(|danger| danger.fix.clone()));
     all
+}
+
+/// Returns a finding for each PDB that is certain to block a drain. A playbook without a drain check gets only the warning.
+pub(super) fn certain_failures(planned: &Planned) -> Vec<Found> {
+    let Planned { plan, drains, .. } = planned;
+    let has_check = plan.steps.iter().any(|step| step.kind == Kind::DrainCheck);
+    // A downgrade, or work on a NotReady node, may be what brings the missing pods back.
+    let is_repair = plan.steps.iter().any(Step::may_downgrade)
+        || planned.session.inventory.nodes.values().any(|node| !node.ready && !node.outside_cluster);
+    if !has_check || is_repair || plan.acceptance("check-disruption-budgets").is_some() {
+        return Vec::new();
+    }
+
+    let mut open = drains.blocking_budgets.clone();
+    open.retain(|budget| plan.acceptance(&NO_OTHER_NODE.at(budget, "").name()).is_none());
+    let mut all = Vec::new();
+    for drain in drains.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked) {
+        for cause in &drain.causes {
+            if let [budget] = cause.budgets.as_slice()
+                && open.remove(budget)
+                && let Some(step) = plan.ids().find(|id| plan.step(*id).key == drain.step)
+                && is_inevitable(plan, step)
+                && !plan.steps[..step.0 as usize].iter().any(changes_objects)
+            {
+                let text = format!("the drain of {} cannot finish: {}", drain.node, cause.text);
+                all.push(Found { step, refuses: true, finding: DISRUPTION_BUDGET.at(budget, text) });
+            }
+        }
+    }
+    all
+}
+
+/// Returns whether a step could change a PDB or its workload.
+fn changes_objects(step: &Step) -> bool {
+    step.changes() && (step.kind == Kind::Object || step.has(Property::InstallsAddon))
 }
 
 /// Gives each budget that a check refuses the advice of the forecast, which has tried it in the whole run.

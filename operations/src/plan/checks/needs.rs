@@ -1,6 +1,7 @@
 //! Checks what the steps of a plan need, also if its playbook has no check for it.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use dsl::program::Kind;
 use engine::plan::{Plan, StepId};
@@ -8,8 +9,11 @@ use engine::problem::Failure;
 use runtime::session::Session;
 use stdlib::preflight::of_plan::{self, Found};
 
+use super::drains;
 use super::repeats::Reported;
+use crate::options::GlobalOptions;
 use crate::plan::own_commands::OwnCommands;
+use crate::plan::planning::Planned;
 
 type Failed = Vec<(StepId, Failure)>;
 
@@ -29,11 +33,32 @@ pub(crate) async fn check(
         }
     }
 
+    let found = of_plan::check(plan, session.for_probes(), &work_of_commands).await;
+    add(found, plan, blockers, fails_now, risks);
+}
+
+/// Does the same for the findings that depend on the forecast.
+pub(crate) async fn check_forecast(planned: &mut Planned, options: &GlobalOptions) {
+    let mut found = drains::certain_failures(planned);
+    if let Some(times) = &planned.times {
+        found.extend(
+            of_plan::certificates::check(&planned.plan, planned.session.for_probes(), &times.starts).await,
+        );
+    }
+    for Found { finding, .. } in &mut found {
+        finding.hint = options.complete_advice(&finding.hint);
+    }
+
+    if !found.is_empty() {
+        let Planned { plan, blockers, fails_now, risks, .. } = planned;
+        add(found, Arc::make_mut(plan), blockers, fails_now, risks);
+    }
+}
+
+fn add(found: Vec<Found>, plan: &mut Plan, blockers: &mut Failed, fails_now: &Failed, risks: &mut Failed) {
     // `without` gives a note if the finding is accepted, and otherwise the failure that remains.
     let mut reported = Vec::new();
-    for Found { step, refuses, finding } in
-        of_plan::check(plan, session.for_probes(), &work_of_commands).await
-    {
+    for Found { step, refuses, finding } in found {
         let failure = Failure::of(vec![finding]);
         let open = failure.without(|name| {
             reported.push(name.to_string());

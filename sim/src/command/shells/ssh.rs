@@ -88,8 +88,8 @@ impl SshShell {
 #[async_trait]
 impl Shell for SshShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        // Released versions did not send this query of the inventory. It takes no time, so that their runs repeat exactly.
-        if command.argv.get(3).is_some_and(|name| name == "kup-kubelet")
+        // Released versions did not send these queries for a plan. They take no time, so that old runs repeat exactly.
+        if command.argv.iter().take(4).any(|word| word == "kup-kubelet" || word == "check-expiration")
             && let Some(process) = Process::begin(&self.shared, &self.node)
         {
             return run_recorded(&process, command).await.map_err(|_| self.lost("the host is down"));

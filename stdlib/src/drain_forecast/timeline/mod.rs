@@ -9,6 +9,7 @@
 //!
 //! All times are in milliseconds since the start of the run.
 
+mod certainty;
 mod drains;
 mod injectors;
 mod overlap;

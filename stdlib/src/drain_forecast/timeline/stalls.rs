@@ -25,6 +25,8 @@ pub(in crate::drain_forecast) struct BlockedPods {
     pub(in crate::drain_forecast) webhook: Option<String>,
     /// Whether the budgets wait for pods that find no node.
     pub(in crate::drain_forecast) lacks_room: bool,
+    /// Whether no timing or scheduling decision can release them.
+    pub(in crate::drain_forecast) is_certain: bool,
     /// Whether the setting `surge` would start their new pods first.
     pub(in crate::drain_forecast) could_surge: bool,
     /// The smallest change that releases them, if they have only one budget.
@@ -205,6 +207,7 @@ impl Timeline {
             text,
             webhook: webhook.map(str::to_string),
             lacks_room: budgets.len() == 1 && homeless.is_some(),
+            is_certain: self.is_certain(&budgets, pods),
             could_surge: drain.options.has_rounds && pods.iter().all(could_surge),
             loosening,
             pods: pods.iter().map(|pod| cluster.pods[*pod].name.clone()).collect(),

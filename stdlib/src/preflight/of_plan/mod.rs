@@ -27,6 +27,8 @@ use crate::verb::*;
 
 pub(super) mod boot;
 mod bypass;
+pub mod certificates;
+mod excluded_kubelets;
 mod l2_announcements;
 pub(super) mod start;
 mod swap;
@@ -75,24 +77,7 @@ const KUBELET_FOLDER: &str = "/var/lib/kubelet";
 /// Checks a plan. `own` has the work of the user's commands. The session must be that for probes.
 #[runtime::boxed]
 pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>) -> Vec<Found> {
-    let cx = Context {
-        session: Arc::new(session),
-        key: String::new(),
-        attempt: 1,
-        node: None,
-        args: Arc::default(),
-        timeout: Duration::ZERO,
-        long: false,
-        gives: false,
-        result_use: Default::default(),
-        again: false,
-        has_new_settings: false,
-        has_backups: true,
-        repairs_node: false,
-        accepted: Vec::new(),
-        applications: None,
-        node_tests: None,
-    };
+    let cx = context(session);
     let uploaded = uploaded_settings(&cx, plan).await;
 
     let mut asks = Vec::new();
@@ -117,6 +102,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
 
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
+    all.extend(excluded_kubelets::check(&cx, plan).await);
     all.extend(l2_announcements::warning(&cx, plan, own).await);
     all.extend(refused_pods(&cx, plan).await);
     all.extend(bypass::check(&cx, plan).await);
@@ -127,6 +113,34 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         all.push(Found { step, refuses: false, finding });
     }
     all
+}
+
+/// Returns the context for reads that belong to no step.
+fn context(session: Session) -> Context {
+    Context {
+        session: Arc::new(session),
+        key: String::new(),
+        attempt: 1,
+        node: None,
+        args: Arc::default(),
+        timeout: Duration::ZERO,
+        long: false,
+        gives: false,
+        result_use: Default::default(),
+        again: false,
+        has_new_settings: false,
+        has_backups: true,
+        repairs_node: false,
+        accepted: Vec::new(),
+        applications: None,
+        node_tests: None,
+    }
+}
+
+/// Returns whether a step is certain to run into a problem that exists now. An earlier command of the user could fix it.
+pub fn is_inevitable(plan: &Plan, id: StepId) -> bool {
+    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    !plan.step(id).maybe && !plan.steps[..id.0 as usize].iter().any(is_command)
 }
 
 /// Returns a finding if the plan changes a version on a node that another tool owns.
