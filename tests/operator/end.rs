@@ -21,6 +21,8 @@ const NOTES: [&str; 2] = ["/var/lib/kup/out-of-service", "/etc/kubernetes/kup-st
 pub(super) struct End {
     /// Each difference from the start. It has the name of its node, if it has one.
     pub(super) differences: Vec<String>,
+    /// Those of them that are wrong regardless of the start.
+    pub(super) unhealthy: Vec<String>,
     /// The hosts that are off.
     pub(super) without_power: Vec<String>,
     /// The pods that were the last ready one of their workload when kup evicted them.
@@ -69,6 +71,7 @@ pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Opt
         differences.extend(pods_without_owner(&world));
         differences.extend(goal.into_iter().flat_map(|goal| other_versions(&world, goal)));
 
+        let unhealthy = differences.clone();
         let last_pods = world.last_pods.clone();
         let without_power =
             world.nodes.values().filter(|host| !host.up).map(|host| host.name.clone()).collect();
@@ -76,7 +79,7 @@ pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Opt
 
         repaired.iter().for_each(|node| start.repair(node));
         differences.extend(sim::Baseline::of(&start).mistakes(cluster));
-        End { differences, without_power, last_pods }
+        End { differences, unhealthy, without_power, last_pods }
     })
 }
 

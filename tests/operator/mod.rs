@@ -8,6 +8,7 @@ mod case;
 mod decisions;
 mod end;
 mod judge;
+mod neglected;
 mod repeat;
 mod screen;
 

@@ -14,13 +14,22 @@ const LAWS: [&str; 7] = [
 
 /// Enters commands on a node of a cluster such as `run:ID`. Returns whether all have succeeded. It leaves no run open.
 pub(crate) fn enter(kup: &Kup, cluster: &str, node: &str, lines: &[String]) -> bool {
+    run(kup, cluster, &format!("each node in nodes where name == \"{node}\" {{\n{}}}", steps(lines, "")))
+}
+
+/// Does the same on the machine that runs kup.
+pub(crate) fn enter_locally(kup: &Kup, cluster: &str, lines: &[String]) -> bool {
+    run(kup, cluster, &steps(lines, " on=local"))
+}
+
+fn steps(lines: &[String], options: &str) -> String {
+    lines.iter().map(|line| format!("  run command \"{line}\"{options} {{ timeout 100h }}\n")).collect()
+}
+
+fn run(kup: &Kup, cluster: &str, stage: &str) -> bool {
     let allowed: String = LAWS.iter().map(|law| format!("  allow {law} \"by hand\"\n")).collect();
-    let steps: String =
-        lines.iter().map(|line| format!("  run command \"{line}\" {{ timeout 100h }}\n")).collect();
-    let playbook = format!(
-        "playbook \"By hand\" {{\n{allowed}}}\nstage hand {{ each node in nodes where name == \"{node}\" {{\n{steps}}} }}\n\
-         on failure {{ abort }}\n"
-    );
+    let playbook =
+        format!("playbook \"By hand\" {{\n{allowed}}}\nstage hand {{\n{stage}\n}}\non failure {{ abort }}\n");
     std::fs::write(kup.path("hand.kup"), playbook).unwrap();
 
     let command = format!("run hand.kup --sim {cluster} --yes");
