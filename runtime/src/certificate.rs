@@ -11,11 +11,15 @@ use jiff::tz::TimeZone;
 
 use crate::hinted::Hinted;
 
-/// How to renew the certificates of a cluster that kup cannot reach.
-/// <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-certs/#manual-certificate-renewal>
-const RENEW: &str = "kup needs the API server, so renew the certificates manually, one control plane node at a time: run `kubeadm certs \
-    renew all`, move the files out of /etc/kubernetes/manifests for 20 seconds, and move them back. Then copy \
-    /etc/kubernetes/admin.conf to your kubeconfig. k3s and RKE2 renew their certificates when they restart";
+/// The command that renews expired certificates, as hints quote it. A caller that knows the nodes adds them.
+const RENEW_COMMAND: &str = "`kup run std/certs-renew --no-cluster`";
+
+/// Returns how to renew the certificates of a cluster that kup cannot reach.
+fn renew_hint() -> String {
+    format!(
+        "renew kubeadm's certificates over SSH: {RENEW_COMMAND}; k3s and RKE2 renew theirs when they restart"
+    )
+}
 
 /// Explains an error of rustls about the dates of the API's certificate. Returns `None` for other errors.
 pub fn wrong_dates(error: &str) -> Option<Hinted> {
@@ -24,7 +28,7 @@ pub fn wrong_dates(error: &str) -> Option<Hinted> {
         Some(Timestamp::from_second(seconds).ok()?.strftime("%Y-%m-%d %H:%M UTC").to_string())
     };
     if let Some(end) = time_after("certificate is not valid after ") {
-        return Some(Hinted::new(format!("its certificate expired on {end}"), RENEW));
+        return Some(Hinted::new(format!("its certificate expired on {end}"), &renew_hint()));
     }
     let start = time_after("certificate is not valid before ")?;
     let hint = "check for clock skew between this machine and the control plane nodes";
@@ -39,9 +43,19 @@ pub(crate) fn expired_client(pem: &str, now: Timestamp) -> Option<Hinted> {
         "the client certificate for `{user}` in the kubeconfig expired on {}",
         end.strftime("%Y-%m-%d")
     );
-    let hint = "get a new kubeconfig: an upgrade renews /etc/kubernetes/admin.conf on the control plane nodes, but not its copies. If \
-        that file has expired too, run `kubeadm certs renew admin.conf` there first";
-    Some(Hinted::new(message, hint))
+    let hint = format!(
+        "get a new kubeconfig: an upgrade renews /etc/kubernetes/admin.conf on the control plane nodes, but not its copies. If \
+         that file has expired too, run {RENEW_COMMAND}"
+    );
+    Some(Hinted::new(message, &hint))
+}
+
+/// Adds the likely cause to a connection error, if the client certificate has expired. kubeadm issues all certificates together,
+/// and an API server that restarts with expired ones exits, because etcd rejects it.
+pub(crate) fn silent_server(error: &str, pem: &str, now: Timestamp) -> Option<Hinted> {
+    let expired = expired_client(pem, now)?.message;
+    let cause = format!("{expired}, so the cluster's certificates may have expired too");
+    Some(Hinted::new(error, &cause).hint(&renew_hint()))
 }
 
 /// Returns the common name and the end of the first certificate in a PEM text (RFC 5280, 4.1).

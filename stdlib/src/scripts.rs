@@ -30,12 +30,15 @@ scripts! {
     FRESH_INDEX: sh, "kup-fresh-index", "packages/fresh_index.sh";
     FILE_STATES: sh, "kup-file-states", "commands/file_states.sh";
     KEEP: sh, "kup-keep", "packages/keep.sh";
+    KEEP_CERTIFICATES: sh, "kup-keep-certificates", "kubeadm/upgrade/keep_certificates.sh";
     KUBELET: sh, "kup-kubelet", "inventory/kubelet.sh";
     LIST: sh, "kup-list", "leftovers/list.sh";
     OWN_FLAGS: sh, "kup-own-flags", "kubeadm/own_flags.sh";
     POD_LOG: sh, "kup-pod-log", "host/pod_log.sh";
     PROCESSES: sh, "kup-processes", "inventory/processes.sh";
     PULL: sh, "kup-pull", "kubeadm/upgrade/pull.sh";
+    READ_CERTIFICATE: sh, "kup-read-certificate", "kubeadm/read_certificate.sh";
+    RENEW_KUBELET: sh, "kup-renew-kubelet", "kubeadm/upgrade/renew_kubelet.sh";
     SHOW_UNIT: sh, "kup-show-unit", "host/show_unit.sh";
     SNAPSHOT_HASH: sh, "kup-snapshot-hash", "etcd/snapshot_hash.sh";
     TEST_HOST: sh, "kup-test-host", "node_test/host.sh";

@@ -38,6 +38,7 @@ fn only_the_listed_files_start_a_shell_without_a_script_file() {
 fn each_script_file_has_a_test_in_real_shells() {
     let tests = [
         include_str!("../tools/scripts/archive.rs"),
+        include_str!("../tools/scripts/certificates.rs"),
         include_str!("../tools/scripts/node_test.rs"),
         include_str!("../tools/scripts/old_packages.rs"),
         include_str!("../tools/scripts/ssh.rs"),

@@ -55,7 +55,9 @@ const ELSEWHERE: [&str; 8] =
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own files, secrets, services, packages and objects have the row `runbook`.
-const ALONE: [&str; 17] = [
+/// `wait renewal` has the row `neglected`.
+const ALONE: [&str; 18] = [
+    "wait renewal",
     "check release",
     "helm upgrade",
     "wait release",

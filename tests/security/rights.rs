@@ -78,8 +78,9 @@ version = "v1.32.4"
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
 /// of patches, a virtual address, a repository with an expired key, a control plane node without curl, and a node
-/// that loses a mount or its network.
-const RARE: [&str; 15] = [
+/// that loses a mount or its network. Only a renewal of expired certificates runs curl as root.
+const RARE: [&str; 16] = [
+    "curl",
     "list cronjobs.batch",
     "list networkpolicies.networking.k8s.io in kube-system",
     "rmdir",

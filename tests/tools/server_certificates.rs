@@ -145,8 +145,10 @@ fn kup_and_kubectl_accept_the_same_server_certificates() {
 fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
     let Some(kup) = certificates() else { return };
     let kup = kup.with("p.kup", "playbook \"p\"\nstage s { soak 1s }\n");
+    let kup = kup.with("h.toml", "host = [{name = 'a', roles = ['control-plane']}, {name = 'dead'}]");
+    const RENEW: &str = "`kup run std/certs-renew --no-cluster --ssh 127.0.0.1 --kubeconfig config`";
     for (server, client, cause, hint) in [
-        ("plain_expired", "plain", "its certificate expired on 2021-01-01", "kubeadm certs renew all"),
+        ("plain_expired", "plain", "its certificate expired on 2021-01-01", RENEW),
         ("plain", "plain_expired", "`plain_expired` in the kubeconfig expired on 2021-01-01", "admin.conf"),
         ("early", "plain", "its certificate is not valid before 2098-01-01", "clock skew"),
         ("plain", "plain", "HTTP 401", "kubectl version"),
@@ -160,5 +162,11 @@ fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
         );
         fs::write(kup.path("config"), config).unwrap();
         kup.run("plan p.kup --kubeconfig config").exits(8).says(cause).says(hint);
+        if hint == RENEW {
+            for (option, nodes) in [("--ssh ops@InternalIP", "ops@127.0.0.1"), ("--hosts h.toml", "a")] {
+                let ran = kup.run(&format!("upgrade v1.34 --yes --kubeconfig config {option}"));
+                ran.exits(8).says(&RENEW.replace("127.0.0.1", nodes));
+            }
+        }
     }
 }

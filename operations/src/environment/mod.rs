@@ -1,6 +1,7 @@
 //! Where a run happens: on real machines, or on simulated ones in virtual time. This is decided here, once for each
 //! command, and no other module has to know the difference.
 
+mod control_plane_hosts;
 pub mod reachability;
 pub mod same_machines;
 pub mod simulation;
@@ -67,9 +68,16 @@ impl Environment {
     /// Reads the environment of a new run from the command line.
     pub fn new(cx: &Context, args: &RunOptions) -> Result<Environment> {
         if let Some(sim) = &args.sim {
-            return Ok(Environment::Simulated(Box::new(Simulation::read(cx, sim, args)?)));
+            let mut simulation = Simulation::read(cx, sim, args)?;
+            simulation.no_cluster = args.no_cluster;
+            return Ok(Environment::Simulated(Box::new(simulation)));
         }
-        let hosts = args.hosts.as_deref().map(read_hosts).transpose()?;
+        let mut hosts = args.hosts.as_deref().map(read_hosts).transpose()?;
+        if args.no_cluster && hosts.is_none() {
+            hosts = Some(control_plane_hosts::from_option(cx, args.ssh.as_deref())?);
+        } else if args.no_cluster && args.ssh.is_some() {
+            return Err(Error::usage("`--no-cluster` accepts either `--hosts` or `--ssh`, not both"));
+        }
         let api = match (args.no_cluster, &hosts) {
             (true, _) => Api::Unused,
             (false, Some(_)) => Api::IfConfigured,
@@ -135,7 +143,7 @@ impl Environment {
         args: &RunOptions,
     ) -> Result<Option<Vec<Host>>, InventoryError> {
         match &args.ssh {
-            Some(ssh) if self.is_real() => {
+            Some(ssh) if self.is_real() && !args.no_cluster => {
                 hosts_at(ports, ssh, self.hosts().unwrap_or_default(), &args.without).await.map(Some)
             }
             _ => Ok(self.hosts()),
@@ -200,7 +208,7 @@ impl Environment {
             Ok(cluster) => {
                 match cluster.reach().await {
                     Err(ConnectError::Unreachable { .. }) if api == Api::MayBeDown => {}
-                    reached => drop(reached.map_err(unusable)?),
+                    reached => drop(reached.map_err(|e| control_plane_hosts::complete(cx, unusable(e)))?),
                 }
                 Some(cluster)
             }

@@ -37,6 +37,8 @@ pub struct Simulation {
     /// The seed for random events.
     pub(crate) seed: u64,
     faults: Vec<sim::Fault>,
+    /// Whether the run reaches only the control plane nodes, and not the API.
+    pub(super) no_cluster: bool,
     /// The cluster of the run, after its start.
     started: OnceLock<sim::Cluster>,
     /// The runs on the cluster. A new cluster gets them when its first run is saved.
@@ -52,6 +54,8 @@ struct Line {
     shape: sim::Shape,
     seed: u64,
     faults: Vec<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_cluster: bool,
     /// The run that created the cluster, if it is another one. The faults and answers are then those that this run adds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_run: Option<String>,
@@ -91,7 +95,14 @@ impl Simulation {
     ) -> Result<Simulation> {
         let shape = parse_shape(shape)?;
         let faults = faults.into_iter().map(|fault| parse_fault(fault, &shape)).collect::<Result<_, _>>()?;
-        Ok(Simulation { shape, seed, faults, started: OnceLock::new(), history: OnceLock::new() })
+        Ok(Simulation {
+            shape,
+            seed,
+            faults,
+            no_cluster: false,
+            started: OnceLock::new(),
+            history: OnceLock::new(),
+        })
     }
 
     /// Adds the answers of commands, and the nodes that join or leave. Fails if a node does not exist.
@@ -157,7 +168,12 @@ impl Simulation {
             cx.report(Notice::SimulatedCrash);
             std::process::exit(i32::from(Exit::Paused.code()));
         });
-        Ok(cluster.ports())
+        Ok(self.ports(&cluster))
+    }
+
+    fn ports(&self, cluster: &sim::Cluster) -> Ports {
+        let ports = cluster.ports();
+        if self.no_cluster { Ports { kube: None, ..ports } } else { ports }
     }
 
     /// Notes that a saved run works on the cluster from now on. Returns its name on the nodes.
@@ -194,7 +210,16 @@ impl Simulation {
     /// Returns the hosts file. For a cluster, it contains the members of an external etcd. Without a cluster, it contains
     /// all hosts.
     pub(crate) fn hosts(&self) -> Vec<Host> {
-        Simulation::hosts_of(&self.shape)
+        if !self.no_cluster || !self.shape.hosts.is_empty() {
+            return Simulation::hosts_of(&self.shape);
+        }
+        let host = |name: String| Host {
+            ssh: name.clone(),
+            name,
+            roles: vec![Role::ControlPlane],
+            ..Host::default()
+        };
+        self.shape.control_plane_names().into_iter().map(host).collect()
     }
 
     /// Returns the hosts file of a shape. It also has the control plane hosts that are not nodes.
@@ -220,6 +245,7 @@ impl Simulation {
             shape: self.shape.clone(),
             seed: self.seed,
             faults: self.faults.iter().map(ToString::to_string).collect(),
+            no_cluster: self.no_cluster,
             first_run: self.history.get().map(|history| history.first.run().to_string()),
         };
         let text = serde_json::to_string(&line).map_err(|e| JournalError::Content(e.to_string()))?;
@@ -258,7 +284,14 @@ impl Simulation {
         faults.retain(|fault| fault.kind != FaultKind::Crash);
         let first = line.first_run.map_or_else(|| Ok(folder.clone()), |run| other_run(folder, &run))?;
         let history = History::new(first).into();
-        Ok(Simulation { shape: line.shape, seed: line.seed, faults, started: OnceLock::new(), history })
+        Ok(Simulation {
+            shape: line.shape,
+            seed: line.seed,
+            faults,
+            no_cluster: line.no_cluster,
+            started: OnceLock::new(),
+            history,
+        })
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn has_given_options(cx: &Context, folder: &RunDir, header: &Header) 
 }
 
 /// Returns the real runs with a readable header, oldest first.
-pub(super) fn real_runs(cx: &Context) -> Vec<(RunDir, Header)> {
+pub(crate) fn real_runs(cx: &Context) -> Vec<(RunDir, Header)> {
     let Ok(store) = cx.store() else { return Vec::new() };
     let mut runs = Vec::new();
     for run in store.begun().unwrap_or_default() {

@@ -57,6 +57,9 @@ impl ClusterName {
         let outside = inventory.nodes.values().filter(|node| node.outside_cluster).count();
         let all = inventory.nodes.len() + inventory.excluded.len();
         match (inventory.cluster.is_empty(), outside) {
+            (true, _) if inventory.nodes.values().any(|node| node.control_plane) => {
+                format!("{self}, {} over SSH only", count(all, "host"))
+            }
             (true, _) => format!("{self}, {} without Kubernetes", count(all, "host")),
             (false, 0) => format!("{self}, {}", count(all, "node")),
             (false, _) => format!("{self}, {} and {}", count(all - outside, "node"), count(outside, "host")),

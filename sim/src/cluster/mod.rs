@@ -69,6 +69,7 @@ impl Cluster {
         node_status::begin(&mut world);
         let controllers = initial_objects::create(&mut world);
         world.initial_objects = world.store.snapshot();
+        crate::node::certificates::set_up(&mut world);
         faults::activate(&mut world);
         let world = Arc::new(Mutex::new(world));
         tokio::spawn(kubelet_sync::watch_nodes(world.clone()));

@@ -18,6 +18,9 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
         process.busy(10, 40).await?;
         return Ok(process.world(|w| readiness(w, &process.node, port)));
     }
+    if args.last().is_some_and(|url| url.ends_with(":2380/members")) {
+        return Ok(process.world(|w| etcd_peers(w)));
+    }
     if args.last().is_some_and(|url| url.ends_with("/rpm/repodata/repomd.xml.key")) {
         process.busy(100, 400).await?;
         return Ok(success(keyring::release_key()));
@@ -43,6 +46,16 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
     }
     let url = args.iter().find(|arg| arg.starts_with("https://")).ok_or_else(|| unsupported("curl", args))?;
     download(process, args, &[url], (2000, 6000)).await
+}
+
+/// Lists the etcd members, as their peer port does.
+fn etcd_peers(world: &World) -> Output {
+    let mut peers = Vec::new();
+    for (name, member) in &world.etcd.members {
+        let url = crate::world::layout::url(&member.address, 2380);
+        peers.push(serde_json::json!({"id": member.id, "name": name, "peerURLs": [url]}));
+    }
+    crate::cli::json_line(peers.into())
 }
 
 /// Prints the status code with which the static pod of an API server answers.

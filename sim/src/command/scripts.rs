@@ -6,6 +6,7 @@ use runtime::port::{Command, Output};
 use super::sh::{self, Machine};
 use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, rancher, run_instant};
 use crate::cli::{ToolResult, failure, success};
+use crate::node::certificates;
 use crate::node::process::Process;
 
 /// Runs a script. The simulated shell gets the code of those that only list a few commands.
@@ -24,6 +25,16 @@ pub(super) async fn run(
         ("kup-keep", [_, folder, caches, packages @ ..]) => {
             process.on(|n| old_packages::keep(n, folder, caches, packages))
         }
+        ("kup-keep-certificates", [backup, directory, _]) => process.on(|n| {
+            if n.layout.certificates != *directory {
+                return Err(failure(
+                    1,
+                    format!("cp: cannot stat '{directory}': No such file or directory\n"),
+                ));
+            }
+            n.files.make_folder(backup);
+            Ok(success(""))
+        }),
         ("kup-kubelet", files) => {
             // The simulated shell has no `$@`.
             let code = code.replace("\"$@\"", &files.join(" "));
@@ -37,6 +48,12 @@ pub(super) async fn run(
             Ok(process.on(|n| pod_logs::tail(n, pod, &now)))
         }
         ("kup-pull", images) => crictl::pull_all(process, images).await,
+        ("kup-read-certificate", [path]) => {
+            Ok(success(process.on(|n| n.files.text(path)).unwrap_or_default()))
+        }
+        ("kup-renew-kubelet", [node, _, path, _, _]) => {
+            process.after(500, 1500, |process| certificates::renew_kubelet(process, node, path)).await
+        }
         ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
         ("kup-test-host", []) => node_test::host(process).await,
         ("kup-test-process", [_]) => node_test::process(process).await,

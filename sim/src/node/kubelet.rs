@@ -7,7 +7,7 @@ use indoc::formatdoc;
 use super::process::Process;
 use super::static_pods::restart_static_pod;
 use super::symptoms::{hidden_pod, silent_losses, swap};
-use super::{rancher, windows};
+use super::{certificates, rancher, windows};
 use crate::release::{Release, removed};
 use crate::world::node::COPIED_KUBELET;
 use crate::world::{FaultKind, Node, World};
@@ -85,7 +85,9 @@ fn start_error(node: &mut Node) -> Option<String> {
     if has_unknown_flag {
         return Some(unknown_flag(PAUSE_FLAG));
     }
-    removed_flag_error(node).or_else(|| swap::error(node).map(String::from))
+    removed_flag_error(node)
+        .or_else(|| swap::error(node).map(String::from))
+        .or_else(|| certificates::kubelet_error(node))
 }
 
 /// Returns the error for a removed flag in the files that the unit of kubeadm's kubelet reads.

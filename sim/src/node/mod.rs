@@ -2,6 +2,7 @@
 //! Code that changes a host calls `World::nodes_changed`, so that the kubelets and controllers notice.
 
 pub(crate) mod binaries;
+pub(crate) mod certificates;
 pub(crate) mod cgroups;
 pub(crate) mod container_runtime;
 pub(crate) mod etcd_service;

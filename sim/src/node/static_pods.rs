@@ -18,7 +18,9 @@ use crate::world::{FaultKind, Node, StaticPod, StaticPodKey, World, emulation};
 pub(crate) fn added_flag(manifest: &str) -> Option<&str> {
     let mut flags = manifest.lines().filter_map(|line| line.trim().strip_prefix("- --"));
     flags.find(|flag| {
-        !["advertise-address=", "etcd-servers=", "secure-port="].iter().any(|own| flag.starts_with(own))
+        !["advertise-address=", "etcd-servers=", "kubelet-client-certificate=", "secure-port="]
+            .iter()
+            .any(|own| flag.starts_with(own))
     })
 }
 
@@ -60,8 +62,12 @@ pub(super) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     pod.up &= versions.is_none_or(|(own, emulated)| emulation::is_accepted(own, emulated));
     let up = pod.up;
     world.static_pods.insert(key, pod);
+    if let Some(node) = world.nodes.get_mut(name).filter(|node| node.certificates > now) {
+        node.locked_out.retain(|idle| *idle != component);
+    }
     if component == "etcd" {
-        start_member(world, name, image, up);
+        let is_trusted = !world.nodes[name].etcd_certificates.is_zero();
+        start_member(world, name, image, up && is_trusted);
     }
     world.nodes_changed();
 }

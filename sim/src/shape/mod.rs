@@ -75,6 +75,9 @@ pub struct Shape {
     /// The folder of kubeadm's certificates, if it is not the usual one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificates_dir: Option<String>,
+    /// The certificates that have expired before the simulation starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expired: Option<Expired>,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
     /// Whether the only server of k3s keeps its data in SQLite.
@@ -122,6 +125,20 @@ pub struct Shape {
     pub objects: String,
 }
 
+/// The expired certificates of a kubeadm cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Expired {
+    /// The nodes whose control plane certificates have expired.
+    pub control_plane: Vec<String>,
+    /// The nodes that have rebooted with an expired kubelet certificate.
+    pub kubelets: Vec<String>,
+    /// Whether the CAs have expired too.
+    pub ca: bool,
+    /// Whether the nodes lack the CA keys.
+    pub external_ca: bool,
+}
+
 impl Default for Shape {
     /// Returns a shape without nodes, which is not valid yet.
     fn default() -> Shape {
@@ -144,6 +161,7 @@ impl Default for Shape {
             ipv6: false,
             api_port: None,
             certificates_dir: None,
+            expired: None,
             etcd: EtcdPlace::default(),
             sqlite: false,
             etcd_patch: None,

@@ -15,6 +15,10 @@ impl Shape {
         self.read_versions()?;
         self.check_control_plane()?;
         self.check_pools()?;
+        if let Some(expired) = &self.expired {
+            let exist = expired.control_plane.iter().chain(&expired.kubelets).all(|node| self.has_node(node));
+            require(exist, "`expired` lists a node that does not exist")?;
+        }
         workload::check(&self)?;
         objects::parse(&self)?;
         Ok(self)

@@ -2,7 +2,7 @@
 
 use indoc::formatdoc;
 
-use super::layout::url;
+use super::layout::{Layout, url};
 use super::node::{ETCD_DATA_DIR, Node};
 use crate::release::Release;
 
@@ -30,7 +30,17 @@ pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -
             if node.etcd && !extra.contains("--etcd-servers=") {
                 etcd = format!("    - --etcd-servers={}\n", url(layout.loopback(), 2379));
             }
-            format!("    - --advertise-address={address}\n{etcd}    - --secure-port={}\n", layout.api_port)
+            let mut client = String::new();
+            if layout.certificates != Layout::default().certificates {
+                client = format!(
+                    "    - --kubelet-client-certificate={}/apiserver-kubelet-client.crt\n",
+                    layout.certificates
+                );
+            }
+            format!(
+                "    - --advertise-address={address}\n{etcd}{client}    - --secure-port={}\n",
+                layout.api_port
+            )
         }
         "etcd" => etcd_flags(node),
         _ => String::new(),

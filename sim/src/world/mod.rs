@@ -211,7 +211,10 @@ impl World {
 
     /// Returns the first node on which a component is running, in the order of the cluster.
     pub fn first_up(&self, component: &str) -> Option<&str> {
-        self.control_plane().find(|node| self.component_up(node, component))
+        self.control_plane().find(|node| {
+            self.component_up(node, component)
+                && self.nodes[*node].locked_out.iter().all(|idle| *idle != component)
+        })
     }
 
     /// Returns whether the API can respond: a node has its address, an apiserver is running and etcd has a quorum.

@@ -107,6 +107,8 @@ pub struct Node {
     pub certificates: Duration,
     /// The same for the certificates of its etcd member.
     pub etcd_certificates: Duration,
+    /// The components that have started with an expired kubeconfig. They run, but do no work.
+    pub(crate) locked_out: Vec<&'static str>,
     /// Whether the node is running and reachable.
     pub up: bool,
     /// When the last command of the user that stops the node has its effect, since the start of the cluster.

@@ -77,13 +77,13 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "TEXT", requires = "accept")]
     pub(crate) why: Vec<String>,
     /// SSH destination for nodes, e.g. `ubuntu@InternalIP`; the address can also be ExternalIP, Hostname or Name [default: Name].
-    #[arg(long, value_name = "DESTINATION", conflicts_with = "no_cluster")]
+    #[arg(long, value_name = "DESTINATION")]
     pub(crate) ssh: Option<String>,
     /// Hosts file with SSH destinations and roles; see `kup doc hosts`.
     #[arg(long, value_name = "FILE", conflicts_with = "sim")]
     pub(crate) hosts: Option<PathBuf>,
-    /// Use only the hosts file and no kubeconfig, e.g. when the API server is down.
-    #[arg(long, requires = "hosts")]
+    /// Use no kubeconfig, only the hosts file or the control plane nodes in `--ssh A,B,C`.
+    #[arg(long)]
     pub(crate) no_cluster: bool,
     /// Print a code for each approval; `kup approve` then requires a terminal or the code.
     #[arg(long)]

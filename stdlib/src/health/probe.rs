@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a component is not known to work. Each has its cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Symptom {
+pub(crate) enum Symptom {
     /// The component does not run, or accepts no connection.
     Silent(Reason),
     /// The component runs, but does not serve requests.
@@ -37,7 +37,7 @@ impl From<ShellError> for Symptom {
 /// Asks the member of a host, and returns it if it is healthy. etcdctl reads a key through the leader. A member answers this only
 /// if it votes, belongs to a quorum, and has applied all committed entries. So a healthy member is also current.
 /// <https://etcd.io/docs/v3.6/learning/api_guarantees/#linearizability>
-pub(super) async fn member(host: Host) -> Result<Etcd, Symptom> {
+pub(crate) async fn member(host: Host) -> Result<Etcd, Symptom> {
     let ask = async {
         let member = match member::find(&*host.shell, host.node.as_deref()).await? {
             MemberSearch::Member(member) => member,
@@ -60,7 +60,7 @@ pub(super) async fn member(host: Host) -> Result<Etcd, Symptom> {
 
 /// Asks the API server of a host whether it is ready. This includes its own connection to etcd.
 /// <https://kubernetes.io/docs/reference/using-api/health-checks/>
-pub(super) async fn api_server(host: &Host, node: &Node) -> Result<(), Symptom> {
+pub(crate) async fn api_server(host: &Host, node: &Node) -> Result<(), Symptom> {
     let ask = async {
         if let Some(distribution) = rancher::distribution(node) {
             let binary = distribution.binary(host).await.map_err(|failure| match failure.class {

@@ -9,6 +9,7 @@ use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
 mod ansible;
+pub mod ssh_list;
 
 /// A node in a hosts file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

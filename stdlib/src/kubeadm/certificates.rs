@@ -47,6 +47,7 @@ impl Certificate {
     pub(crate) fn remaining(&self) -> String {
         match self.residual_time {
             left if left <= 0 => format!("{} has expired", self.name),
+            left if left < 2 * 3600 => format!("{} expires in {}", self.name, count(left / 60, "minute")),
             left if left < 2 * DAY => format!("{} expires in {} hours", self.name, left / 3600),
             left => format!("{} expires in {} days", self.name, left / DAY),
         }
@@ -56,11 +57,17 @@ impl Certificate {
 impl Certificates {
     /// Reads the certificates of a node.
     pub(crate) async fn of(host: &Host) -> Result<Certificates> {
+        Certificates::with_option(host, None).await
+    }
+
+    /// Does the same with an option for kubeadm, such as `--cert-dir`.
+    pub(crate) async fn with_option(host: &Host, option: Option<&str>) -> Result<Certificates> {
         const ASK: &str = "kubeadm certs check-expiration";
-        let output = host.run(Command::read(ASK.split(' ').chain(["-o", "json"])).as_root()).await?;
+        let output =
+            host.run(Command::read(ASK.split(' ').chain(["-o", "json"]).chain(option)).as_root()).await?;
         // Only kubeadm 1.30 and later has the option `-o`: https://github.com/kubernetes/kubernetes/pull/123372
         if !output.ok() && output.stderr.contains("unknown shorthand flag: 'o'") {
-            let said = host.ask(Command::read(ASK.split(' ')).as_root()).await?;
+            let said = host.ask(Command::read(ASK.split(' ').chain(option)).as_root()).await?;
             return Certificates::of_table(&said)
                 .ok_or_else(|| failure::unreadable(ASK, "it is not in the table format of v1.28", &said));
         }

@@ -4,11 +4,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use runtime::certificate::read;
 
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
 use crate::host::facts::{self, Query};
+use crate::scripts;
 use crate::verb::*;
 
 /// The file in which a kubelet keeps the certificate that it renews itself.
@@ -42,10 +44,10 @@ pub(crate) async fn check(
     let mut findings = Findings::default();
     // A file with several users is only wrong if its best certificate is.
     let best = texts.iter().filter_map(|pem| read(pem)).max_by_key(|(user, end)| (*user == own, *end));
-    let Some((user, end)) = best else { return Ok(findings) };
+    let Some((user, end)) = best else { return check_rotated(cx, kubelet, refuse).await };
     let now = cx.ports.clock.wall();
     let day = end.strftime("%Y-%m-%d");
-    let current = format!("{}/{CURRENT}", kubelet.flag("cert-dir").unwrap_or("/var/lib/kubelet/pki"));
+    let current = rotated_path(kubelet);
     if user != own {
         let text =
             format!("{path} contains a certificate for `{user}`, from which kubeadm derives the node name");
@@ -69,6 +71,45 @@ pub(crate) async fn check(
         findings.put(refuse && has_expired, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
     }
     Ok(findings)
+}
+
+/// Reports a kubelet that was cut off from the API server for so long that it could not rotate its certificate.
+async fn check_rotated(cx: &Context, kubelet: &mut Kubelet, refuse: bool) -> Result<Findings> {
+    let mut findings = Findings::default();
+    if kubelet.facts.node.ready {
+        return Ok(findings);
+    }
+    let Some((_, end)) = expired(cx, kubelet).await? else { return Ok(findings) };
+
+    let node = &kubelet.facts.node.name;
+    let text = format!("the kubelet's client certificate expired on {}", end.strftime("%Y-%m-%d"));
+    let bootstrap = kubelet.flag("bootstrap-kubeconfig").unwrap_or("/etc/kubernetes/bootstrap-kubelet.conf");
+    let hint = format!(
+        "run `kubeadm kubeconfig user --org system:nodes --client-name system:node:{node}` on a control plane node, save its \
+         output as {bootstrap} on {node} with the `server:` line from that node's kubelet.conf, and run \
+         `systemctl restart kubelet` there; delete that file once the node is Ready"
+    );
+    findings.put(refuse, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
+    Ok(findings)
+}
+
+/// Returns the file that the kubelet rotates.
+pub(crate) fn rotated_path(kubelet: &Kubelet) -> String {
+    format!("{}/{CURRENT}", kubelet.flag("cert-dir").unwrap_or("/var/lib/kubelet/pki"))
+}
+
+/// Returns the user and the expiry date of the certificate that the kubelet starts with, if it has expired.
+pub(crate) async fn expired(cx: &Context, kubelet: &mut Kubelet) -> Result<Option<(String, Timestamp)>> {
+    let path = kubelet.path(Holds::Kubeconfig);
+    let mut texts = fixed_certificates(cx, kubelet, &path).await?;
+    let rotated = rotated_path(kubelet);
+    if kubelet.facts.of(&path).contains(&rotated) {
+        let command = Command::read(scripts::READ_CERTIFICATE.argv(&[&rotated])).as_root();
+        texts.push(Host::named(cx, &kubelet.facts.node).ask(command).await?);
+    }
+
+    let best = texts.iter().filter_map(|pem| read(pem)).max_by_key(|(_, end)| *end);
+    Ok(best.filter(|(_, end)| *end <= timestamp(cx.ports.clock.wall())))
 }
 
 /// Returns the certificates that a kubeconfig contains or names, without the one that the kubelet renews itself.

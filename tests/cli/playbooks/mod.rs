@@ -4,6 +4,7 @@ mod addon;
 mod binaries;
 mod downgrade;
 mod etcd;
+mod expired_certificates;
 mod k3s_rke2;
 mod kubeadm_config;
 mod layouts;

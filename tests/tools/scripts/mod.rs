@@ -2,6 +2,7 @@
 //! needs a node, such as crictl.
 
 mod archive;
+mod certificates;
 mod node_test;
 mod old_packages;
 mod ssh;

@@ -187,7 +187,7 @@ impl History {
             }
             let until = turns[index + 1..].iter().find(|later| later.run == turn.run).map(|later| later.from);
             let run_id = name(turns, &turn.run);
-            let ports = cluster.ports();
+            let ports = simulation.ports(&cluster);
             let failed = Replay { saved, simulation, ports, run_id, from: turn.from, until }.run().await?;
 
             let Some((id, failure)) = failed.first() else { continue };

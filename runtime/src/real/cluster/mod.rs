@@ -215,12 +215,15 @@ impl Cluster {
 
     /// Explains an error by the client certificate of the kubeconfig, if that has expired.
     fn expired_login(&self, error: &str) -> Option<Hinted> {
-        // An API server answers 401. A proxy before it can refuse the handshake.
-        if !error.starts_with("HTTP 401") && !error.contains("CertificateExpired") {
-            return None;
-        }
         let own = pem(&self.origin.1.selected.user, "client-certificate").ok()??;
-        certificate::expired_client(&String::from_utf8_lossy(&own), jiff::Timestamp::now())
+        let own = String::from_utf8_lossy(&own);
+        let now = jiff::Timestamp::now();
+
+        // An API server answers 401. A proxy before it can refuse the handshake.
+        if error.starts_with("HTTP 401") || error.contains("CertificateExpired") {
+            return certificate::expired_client(&own, now);
+        }
+        certificate::silent_server(error, &own, now)
     }
 
     /// Returns how other tools reach this cluster. For the cluster in which kup runs as a pod, this is `None`. Fails if the

@@ -11,6 +11,8 @@ use super::facts::{Certificate, FACTS};
 use super::{Run, fail, messages};
 use crate::cli::{ToolResult, lines, pretty_json, success, unsupported};
 use crate::clock::{stamp, timestamp};
+use crate::shape::Expired;
+use crate::world::layout::Layout;
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
 
@@ -23,12 +25,23 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
     if !process.on(|n| n.control_plane) {
         return Err(fail(messages::NO_CERTIFICATE));
     }
+
+    // With an expired admin.conf, kubeadm cannot read its configuration, and uses the default directory.
+    let given = args.last().and_then(|arg| arg.strip_prefix("--cert-dir="));
+    let args = &args[..args.len() - usize::from(given.is_some())];
+    let directory = given.map_or(Layout::default().certificates, str::to_string);
+    if process.on(|n| n.certificates.is_zero() && n.layout.certificates != directory) {
+        return Err(fail(messages::NO_CERTIFICATE));
+    }
+    let expired = process.world(|w| w.shape.expired.clone()).unwrap_or_default();
+
     // With an external etcd, kubeadm has no certificates of etcd (kubernetes/kubernetes,
     // cmd/kubeadm/app/phases/certs/renewal/manager.go).
     let authorities: Vec<&str> =
         AUTHORITIES.into_iter().filter(|ca| *ca != "etcd-ca" || process.on(|n| n.etcd)).collect();
     let leaves: Vec<_> = FACTS.certificates.iter().filter(|c| authorities.contains(&&*c.authority)).collect();
     match args {
+        ["renew", "all"] if expired.ca || expired.external_ca => Ok(messages::renewed("")),
         ["renew", "all"] => {
             process.busy(900, 2500).await?;
             run.renew_certificates("etcd");
@@ -45,27 +58,33 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
         // https://github.com/kubernetes/kubernetes/pull/123372
         ["check-expiration", "-o", _] if run.version.minor < 30 => Err(messages::no_output_flag()),
         ["check-expiration", format @ ..] if matches!(format, [] | ["-o", "json"]) => {
-            process.busy(300, 800).await?;
             let end =
                 process.on(|n| if n.etcd { n.certificates.min(n.etcd_certificates) } else { n.certificates });
             let print = if format.is_empty() { table } else { document };
-            Ok(print(&leaves, &authorities, process.now(), end))
+            Ok(print(&leaves, &authorities, process.now(), end, &expired))
         }
         _ => Err(unsupported("kubeadm", &[&["certs"], args].concat())),
     }
 }
 
 /// Prints the expiry dates as JSON. The certificates expire at `end`.
-fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
+fn document(
+    leaves: &[&Certificate],
+    authorities: &[&str],
+    now: Duration,
+    end: Duration,
+    expired: &Expired,
+) -> Output {
     let entry =
         |name: &str, end: Duration| certificate_entry(name, &stamp(end), end.saturating_sub(now).as_secs());
     let leaf = |certificate: &&Certificate| {
         let mut leaf = entry(&certificate.name, end);
         leaf["caName"] = json!(certificate.authority);
+        leaf["externallyManaged"] = json!(expired.external_ca);
         leaf
     };
     let certificates: Value = leaves.iter().map(leaf).collect();
-    let authorities: Value = authorities.iter().map(|name| entry(name, TEN_YEARS)).collect();
+    let authorities: Value = authorities.iter().map(|name| entry(name, authority_end(expired))).collect();
     pretty_json(json!({
         "kind": "CertificateExpirationInfo",
         "apiVersion": "output.kubeadm.k8s.io/v1alpha3",
@@ -75,16 +94,35 @@ fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: D
 }
 
 /// Prints the same data as a table (kubernetes: cmd/kubeadm/app/cmd/certs.go, `certTextPrinter`).
-fn table(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
+fn table(
+    leaves: &[&Certificate],
+    authorities: &[&str],
+    now: Duration,
+    end: Duration,
+    expired: &Expired,
+) -> Output {
     let cells = |end: Duration| {
-        let days = end.saturating_sub(now).as_secs() / 86400;
-        let left = if days >= 2 * 365 { format!("{}y", days / 365) } else { format!("{days}d") };
+        let seconds = end.saturating_sub(now).as_secs();
+        let left = match seconds / 86400 {
+            0 if seconds == 0 => "<invalid>".to_string(),
+            0 if seconds < 3600 => format!("{}m", seconds / 60),
+            0 => format!("{}h", seconds / 3600),
+            days @ 1..730 => format!("{days}d"),
+            days => format!("{}y", days / 365),
+        };
         format!("{:<22}   {left:<13}", timestamp(end).strftime("%b %d, %Y %H:%M UTC").to_string())
     };
-    let leaf = |c: &&Certificate| format!("{:<24}   {}   {:<21}   no      ", c.name, cells(end), c.authority);
-    let authorities =
-        lines(authorities.iter().map(|name| format!("{name:<21}   {}   no      ", cells(TEN_YEARS))));
+    let external = if expired.external_ca { "yes" } else { "no" };
+    let leaf =
+        |c: &&Certificate| format!("{:<24}   {}   {:<21}   {external:<8}", c.name, cells(end), c.authority);
+    let authorities = lines(
+        authorities.iter().map(|name| format!("{name:<21}   {}   no      ", cells(authority_end(expired)))),
+    );
     messages::expiration(&lines(leaves.iter().map(leaf)), &authorities)
+}
+
+fn authority_end(expired: &Expired) -> Duration {
+    if expired.ca { Duration::ZERO } else { TEN_YEARS }
 }
 
 fn certificate_entry(name: &str, date: &str, seconds: u64) -> Value {

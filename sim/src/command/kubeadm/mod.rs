@@ -26,8 +26,8 @@ use serde_json::Value;
 
 use crate::cli::{Args, ToolResult, failure, lines, success, unsupported};
 use crate::clock;
-use crate::node::kubelet;
 use crate::node::process::Process;
+use crate::node::{certificates, kubelet};
 use crate::release::Release;
 use crate::world::node::OTHER_KUBEADM;
 use crate::world::{FaultKind, Node, World};
@@ -98,10 +98,10 @@ impl Run<'_> {
     /// Renews the certificates of etcd, or those of the other components.
     fn renew_certificates(&self, component: &str) {
         let end = self.process.now() + kubelet::CERTIFICATE_LIFETIME;
-        self.process.on(|node| match component {
-            "etcd" => node.etcd_certificates = end,
-            _ => node.certificates = end,
-        });
+        match component {
+            "etcd" => self.process.world(|world| certificates::renew_etcd(world, &self.process.node, end)),
+            _ => self.process.on(|node| node.certificates = end),
+        }
     }
 
     /// Returns the text of a manifest or configuration after applying the patches from `--patches`.

@@ -7,12 +7,17 @@
 use serde::Serialize;
 
 use crate::components::installers::is_kubeadm;
+use crate::components::settings::{Holds, Kubelet};
+use crate::health::probe;
 use crate::host::containers;
-use crate::kubeadm::certificates::Certificates;
+use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::manifest::POLL_INTERVAL;
-use crate::kubeadm::upgrade;
-use crate::kubeadm::warnings;
+use crate::kubeadm::{kubelet_certificate, upgrade, warnings};
+use crate::scripts;
 use crate::verb::*;
+
+const KUBERNETES: &str = "/etc/kubernetes";
+const DEFAULT_DIRECTORY: &str = "/etc/kubernetes/pki";
 
 const STARTED_MARK: &str = "/var/lib/kup/certs-renew";
 
@@ -38,36 +43,46 @@ impl Action for CertsRenew {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let left = args::duration(cx, "left")?;
-        let found = Certificates::of(&host).await.map_err(|failure| with_other_tool(cx, failure))?;
+        if cx.ports.kube.is_none() && !host.exists(&format!("{KUBERNETES}/admin.conf")).await? {
+            return Err(Failure::last(format!("{} is not a kubeadm control plane node", host.name))
+                .with_hint("list the control plane nodes, not a load balancer or a worker: `--ssh USER@HOST,USER@HOST`")
+                .for_certain());
+        }
+
+        let pki = Pki::of(cx, &host).await?;
+        let found = pki.certificates().await.map_err(|failure| with_other_tool(cx, failure))?;
+        if cx.ports.kube.is_none() {
+            must_be_renewable(&host, &found)?;
+        }
         let Some(first) = found.first_renewable() else {
             return Err(Failure::last(format!("kubeadm cannot renew any certificate on {}", host.name))
                 .with_hint("they are externally managed: renew them with the tool that manages them")
                 .for_certain());
         };
+
+        let goal =
+            if restarts(cx) { "renewed" } else { "reissued, with a backup in /etc/kubernetes/kup-certs-*" };
+        if expired_kubelet(cx, &host).await?.is_some() {
+            return Ok(needs("the kubelet's certificate has expired", goal));
+        }
         let half_done = host.read(STARTED_MARK).await?.is_some();
-        if first.lasts(left) && !half_done {
+        if first.lasts(left) && !(half_done && restarts(cx)) {
             return Ok(done(format!("next expiry: {}", first.remaining())));
         }
-        Ok(needs(first.remaining(), "renewed"))
+        Ok(needs(first.remaining(), goal))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let left = args::duration(cx, "left")?;
-        let old = Certificates::of(&host).await?;
-        host.write_private(STARTED_MARK, "renewed, and perhaps not in use yet\n").await?;
-        let warned = warnings::run(cx, &host, &["kubeadm", "certs", "renew", "all"]).await?;
-        let new = Certificates::of(&host).await?;
-        if let (Some(old), Some(new)) = (old.first_renewable(), new.first_renewable())
-            && !new.lasts(left)
-            && !old.ends_before(new)
-        {
-            let text = format!("kubeadm renewed the certificates, but {}", new.remaining());
-            let hint =
-                "set a shorter `left=`: the kubeadm configuration determines how long certificates are valid";
-            return Err(Failure::last(text).with_hint(hint));
-        }
-        Ok(warnings::add(restart(&host, 0).await?, warned))
+        let pki = Pki::of(cx, &host).await?;
+        let keep = scripts::KEEP_CERTIFICATES.argv(&[&backup(cx), &pki.directory, KUBERNETES]);
+        host.ask(Command::change(keep)).await?;
+
+        let warned = pki.renew(cx).await?;
+        pki.renew_kubelet(cx).await?;
+
+        let progress = if restarts(cx) { restart(cx, &host, 0).await? } else { finish(cx, &host).await? };
+        Ok(warnings::add(progress, warned))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -93,8 +108,127 @@ impl Action for CertsRenew {
                 return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }
-        restart(&host, at + 1).await
+        restart(cx, &host, at + 1).await
     }
+}
+
+/// Plans from older versions lack the argument, and always restart.
+fn restarts(cx: &Context) -> bool {
+    cx.args.get("restart") != Some(&Value::Bool(false))
+}
+
+fn backup(cx: &Context) -> String {
+    format!("{KUBERNETES}/kup-certs-{}", cx.run_id)
+}
+
+/// The certificate directory of a node.
+struct Pki<'h> {
+    host: &'h Host,
+    directory: String,
+    /// Tells kubeadm the directory, if it cannot read it from the cluster.
+    option: Option<String>,
+    /// The API server's advertise address; may be empty.
+    address: String,
+}
+
+impl<'h> Pki<'h> {
+    async fn of(cx: &Context, host: &'h Host) -> Result<Pki<'h>> {
+        let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
+        // Unlike the serving certificate and the client CA, users rarely override this flag.
+        let file = flags.get("kubelet-client-certificate");
+        let directory = file.and_then(|file| file.strip_suffix("/apiserver-kubelet-client.crt"));
+        let directory = directory.unwrap_or(DEFAULT_DIRECTORY).to_string();
+
+        let needs_option = cx.ports.kube.is_none() && directory != DEFAULT_DIRECTORY;
+        let option = needs_option.then(|| format!("--cert-dir={directory}"));
+        let address = flags.get("advertise-address").cloned().unwrap_or_default();
+        Ok(Pki { host, directory, option, address })
+    }
+
+    async fn certificates(&self) -> Result<Certificates> {
+        Certificates::with_option(self.host, self.option.as_deref()).await
+    }
+
+    /// Renews the files, unless this run has done so. Returns kubeadm's warnings.
+    async fn renew(&self, cx: &Context) -> Result<Vec<String>> {
+        let host = self.host;
+        let renewed = format!("renewed by run {}, and perhaps not in use yet\n", cx.run_id);
+        if host.read(STARTED_MARK).await?.as_ref() == Some(&renewed) {
+            return Ok(Vec::new());
+        }
+
+        let left = args::duration(cx, "left")?;
+        let old = self.certificates().await?;
+        host.write_private(STARTED_MARK, "renewing\n").await?;
+        let mut argv = vec!["kubeadm", "certs", "renew", "all"];
+        argv.extend(self.option.as_deref());
+        let warned = warnings::run(cx, host, &argv).await?;
+
+        let new = self.certificates().await?;
+        if let (Some(old), Some(new)) = (old.first_renewable(), new.first_renewable())
+            && !new.lasts(left)
+            && !old.ends_before(new)
+        {
+            let text = format!("kubeadm renewed the certificates, but {}", new.remaining());
+            let hint =
+                "set a shorter `left=`: the kubeadm configuration determines how long certificates are valid";
+            return Err(Failure::last(text).with_hint(hint));
+        }
+        host.write(STARTED_MARK, &renewed, 0o600).await?;
+        Ok(warned)
+    }
+
+    /// Replaces an expired kubelet certificate, with which the kubelet exits before it starts any static pod.
+    async fn renew_kubelet(&self, cx: &Context) -> Result<()> {
+        let Some((kubelet, node)) = expired_kubelet(cx, self.host).await? else { return Ok(()) };
+        let kubeconfig = kubelet.path(Holds::Kubeconfig);
+        let rotated = kubelet_certificate::rotated_path(&kubelet);
+        let argv =
+            scripts::RENEW_KUBELET.argv(&[&node, &kubeconfig, &rotated, &self.directory, &self.address]);
+        self.host.ask(Command::change(argv)).await.map(drop)
+    }
+}
+
+/// Returns the kubelet and its node name, if its certificate has expired and the run has no API. With an API,
+/// `check certificates` reports it.
+async fn expired_kubelet(cx: &Context, host: &Host) -> Result<Option<(Kubelet, String)>> {
+    let Some(node) = host.node.as_deref().filter(|_| cx.ports.kube.is_none()) else { return Ok(None) };
+    let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::query()]).await?;
+    let Some((user, _)) = kubelet_certificate::expired(cx, &mut kubelet).await? else { return Ok(None) };
+
+    let Some(name) = user.strip_prefix("system:node:") else {
+        let user = failure::printable(&user);
+        let text = format!(
+            "the kubelet on {} has an expired certificate for `{user}`, which is not a node",
+            host.name
+        );
+        let hint = "move /etc/kubernetes/kubelet.conf aside, run `kubeadm init phase kubeconfig kubelet --node-name NODE` \
+            there, and restart the kubelet";
+        return Err(Failure::last(text).with_hint(hint).for_certain());
+    };
+    Ok(Some((kubelet, name.to_string())))
+}
+
+/// Fails if the cluster would stay down, because kubeadm cannot renew an expired certificate.
+fn must_be_renewable(host: &Host, found: &Certificates) -> Result<()> {
+    let has_expired = |one: &&Certificate| !one.missing && !one.lasts(Duration::ZERO);
+    if let Some(authority) = found.certificate_authorities.iter().find(has_expired) {
+        let text = format!("the CA certificate `{}` on {} has expired", authority.name, host.name);
+        let hint = "kubeadm does not renew CA certificates; replace it first: \
+            https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
+        return Err(Failure::last(text).with_hint(hint).for_certain());
+    }
+
+    let external = found.certificates.iter().filter(has_expired).filter(|one| one.externally_managed);
+    let names: Vec<&str> = external.map(|one| one.name.as_str()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let text =
+        format!("{} lacks the CA key to renew these expired certificates: {}", host.name, names.join(", "));
+    let hint = "have your external CA sign new ones: \
+        https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/kubeadm-certs/#renewal-with-external-ca";
+    Err(Failure::last(text).with_hint(hint).for_certain())
 }
 
 /// Blocks the plan if kubeadm fails because another tool has set up the cluster. Without a cluster, kup does not know this.
@@ -108,7 +242,7 @@ fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
 }
 
 /// Restarts the next component that runs on this node, starting with the index `from`.
-async fn restart(host: &Host, from: usize) -> Result<Progress> {
+async fn restart(cx: &Context, host: &Host, from: usize) -> Result<Progress> {
     for (at, component) in COMPONENTS.into_iter().enumerate().skip(from) {
         // With an external etcd, this node runs no etcd container.
         let Some(container) = containers::container(host, component).await? else { continue };
@@ -117,9 +251,16 @@ async fn restart(host: &Host, from: usize) -> Result<Progress> {
         return Ok(pending(&handle, format!("{component} is restarting"), POLL_INTERVAL));
     }
     host.change(&["rm", "-f", STARTED_MARK]).await?;
-    let found = Certificates::of(host).await?;
+    finish(cx, host).await
+}
+
+async fn finish(cx: &Context, host: &Host) -> Result<Progress> {
+    let found = Pki::of(cx, host).await?.certificates().await?;
     let first = found.first_renewable().map(|first| first.remaining()).unwrap_or_default();
-    Ok(Progress::Done(Value::Text(format!("next expiry: {first}"))))
+    Ok(Progress::Done(Value::Text(format!(
+        "next expiry: {first}; the old certificates are in {}",
+        backup(cx)
+    ))))
 }
 
 #[cfg(test)]
@@ -139,6 +280,9 @@ mod tests {
     fn fixture(days: &[i64]) -> Fixture {
         let fixture = Fixture::default().says("kubeadm certs renew all", "Done renewing certificates.\n");
         let fixture = days.iter().fold(fixture, |fixture, days| fixture.says(ASK, &said(*days)));
+        let keep =
+            scripts::KEEP_CERTIFICATES.argv(&[&backup(&step(&fixture)), DEFAULT_DIRECTORY, KUBERNETES]);
+        let fixture = fixture.says(&keep.join(" "), "");
         fixture.cluster.control_plane("n1", "v1.34.4");
         COMPONENTS.into_iter().fold(fixture, |fixture, component| {
             let ps =
@@ -161,7 +305,10 @@ mod tests {
     async fn renews_certificates_and_restarts_each_static_pod() {
         let fixture = fixture(&[20, 20, 365]);
         let value = perform(&CertsRenew, &step(&fixture)).await.unwrap();
-        assert_eq!(value.to_string(), "next expiry: apiserver expires in 365 days");
+        assert!(
+            value.to_string().starts_with("next expiry: apiserver expires in 365 days; the old"),
+            "{value}"
+        );
         let sent = fixture.sent();
         let stops: Vec<&str> = sent.lines().filter(|line| line.starts_with("crictl stop")).collect();
         assert_eq!(

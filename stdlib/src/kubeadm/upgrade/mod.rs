@@ -31,6 +31,7 @@ pub(crate) mod smooth;
 mod upgrade_apply;
 mod upgrade_node;
 mod upgrade_plan;
+mod wait_renewal;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
 const VERSIONED: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -57,6 +58,7 @@ pub(super) fn verbs() -> Vec<Verb> {
         verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),
         verb("kubeadm upgrade node", upgrade_node::KubeadmNode),
         verb("certs renew", KeepWarnings(certs_renew::CertsRenew)),
+        verb("wait renewal", wait_renewal::WaitRenewal),
     ]
 }
 

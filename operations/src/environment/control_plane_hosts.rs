@@ -1,0 +1,77 @@
+//! Finds the control plane nodes of a cluster whose API server is down, for the command that renews its certificates.
+
+use std::path::Path;
+
+use runtime::failed_read::OrLog;
+use runtime::real;
+use stdlib::hosts::{Host, Role, ssh_list};
+
+use super::read_hosts;
+use crate::options::GlobalOptions;
+use crate::record::cluster_identity;
+use crate::{Context, Error, Result, shell_word};
+
+const LIST_ALL: &str =
+    "`--ssh` must list every control plane node that is up, not a load balancer: `--ssh USER@HOST,USER@HOST`";
+
+/// Returns the hosts of a run with `--no-cluster` and without a hosts file.
+pub(super) fn from_option(cx: &Context, ssh: Option<&str>) -> Result<Vec<Host>> {
+    let missing = || "`--no-cluster` needs `--hosts FILE`, or the control plane nodes in `--ssh`".to_string();
+    ssh.ok_or_else(missing).and_then(ssh_list::parse).map_err(|why| {
+        let mut error = Error::usage(why).hint(LIST_ALL);
+        error
+            .hints
+            .extend(guess(cx).map(|option| format!("for the cluster in your kubeconfig, try `{option}`")));
+        error
+    })
+}
+
+/// Adds the control plane nodes to each run that a connection error proposes, because that run cannot ask the API for them.
+pub(super) fn complete(cx: &Context, mut error: Error) -> Error {
+    let Some(option) = guess(cx) else { return error };
+    let options = GlobalOptions { cluster: format!(" {option}"), ..GlobalOptions::default() };
+    let completed: Vec<String> = error.hints.iter().map(|hint| options.complete_hint(hint)).collect();
+
+    let has_list = completed != error.hints && option.starts_with("--ssh");
+    error.hints = completed;
+    if has_list { error.hint(LIST_ALL) } else { error }
+}
+
+/// Returns the option that most likely leads to the control plane. It leaves out the workers, which may be down.
+fn guess(cx: &Context) -> Option<String> {
+    let mut destinations = Vec::new();
+    if let Some(file) = ssh_list::option(&cx.global.cluster, "--hosts") {
+        let mut hosts = read_hosts(Path::new(&file)).unwrap_or_default();
+        hosts.retain(|host| host.roles.contains(&Role::ControlPlane));
+        if hosts.iter().any(|host| host.sudo_password.is_some()) {
+            return Some(format!("--hosts {}", shell_word(&file)));
+        }
+        destinations.extend(hosts.into_iter().map(|host| host.ssh));
+    }
+    if destinations.is_empty() {
+        destinations = from_last_run(cx).unwrap_or_default();
+    }
+    if destinations.is_empty() {
+        destinations.push(from_options(cx)?);
+    }
+    Some(format!("--ssh {}", shell_word(&destinations.join(","))))
+}
+
+fn from_last_run(cx: &Context) -> Option<Vec<String>> {
+    let cluster = cluster_identity::from_runs(cx)?;
+    let (folder, _) =
+        cluster_identity::real_runs(cx).into_iter().rfind(|(_, header)| header.cluster == cluster)?;
+    let stored = folder.load().or_log()?;
+    // Only a login shows the cgroup version, so these destinations have worked.
+    let nodes = stored.inventory.nodes.values().filter(|node| node.control_plane && !node.cgroup.is_empty());
+    Some(nodes.map(|node| node.ssh.clone()).collect())
+}
+
+/// Returns the node in `--ssh`, or else the API server's host.
+fn from_options(cx: &Context) -> Option<String> {
+    let ssh = ssh_list::option(&cx.global.cluster, "--ssh").unwrap_or_default();
+    if ssh_list::parse(&ssh).is_ok() {
+        return Some(ssh);
+    }
+    ssh_list::at_url(&ssh, &real::endpoint_of(&cx.global.connection()).or_log()?.server)
+}
