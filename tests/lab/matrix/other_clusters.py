@@ -26,6 +26,8 @@ CLUSTERS = {
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
     "downgraded-by-hand": {"CPS": "cp1", "WORKERS": "w1 w2"},
+    "neglected": {"CPS": "cp1", "WORKERS": "w1 w2"},
+    "expired-quorum": {"WORKERS": "w1"},
     "overlap": {"CPS": "cp1", "WORKERS": "w1 w2 w3"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     "audit-policy": {"WORKERS": ""},

@@ -23,6 +23,7 @@ from gpu import gpu
 from hidden_faults import hidden_faults, pull_ahead, rollout
 from leader_moves import leader_moves
 from logs import logs
+from neglected import expired_quorum, neglected
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
 from one_upgrade import bad_single_node, begun_by_hand, downgraded_by_hand, old_proxy, same_command
@@ -286,6 +287,6 @@ ROWS = {
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands, logs]
     + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, overlap]
-    + [hidden_faults, rollout, pull_ahead]
+    + [hidden_faults, rollout, pull_ahead, neglected, expired_quorum]
     + [calico_upgrade, calico_reboot, blocked_vxlan, bad_calico, audit_policy]
 }
