@@ -38,13 +38,22 @@ fn the_minor_playbook_patches_a_single_node_in_place() {
 }
 
 #[test]
+fn a_runtime_that_is_up_to_date_needs_no_drain() {
+    let kup = Kup::new().with("c.toml", format!("containerd = '2.3.4'{STRICT}"));
+    let line = "upgrade v1.36.8 --sim c.toml --set in_place=true --set container_runtime=auto --yes";
+    let ran = kup.run(line).exits(0);
+    assert!(!format!("{}{}", ran.stdout, ran.stderr).contains("done restart runtime"));
+}
+
+#[test]
 fn a_minor_upgrade_and_a_runtime_change_are_refused() {
     let kup = Kup::new().with("old.toml", STRICT.replace("v1.36.2", "v1.35.12"));
+    let kup = kup.with("runtime.toml", "version = 'v1.36.2'\ncontrol_plane = 1\ncontainerd = '1.7.27'");
     for line in [
         "v1.37.4 --sim 1+0@v1.36.2",
         "v1.37.4 --sim 1+0@v1.35.12",
         "v1.36.8 --sim old.toml",
-        "v1.36.8 --sim 1+0@v1.36.2 --set container_runtime=auto",
+        "v1.36.8 --sim runtime.toml --set container_runtime=auto",
     ] {
         let ran = kup.run(&format!("upgrade {line} --set in_place=true --yes")).exits(4);
         ran.says("`in_place` allows only a patch upgrade").says("--set in_place=false");

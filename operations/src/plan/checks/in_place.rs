@@ -1,12 +1,14 @@
 //! Explains the `in_place` setting of kubeadm upgrades: its cost, and why it is refused. The law `drain-first` decides which
 //! changes need a drain.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
+use dsl::program::{Kind, Property};
 use dsl::value::Value;
+use engine::check::Check;
 use engine::claim::Name;
 use engine::law::{Law, Violation};
-use engine::plan::{Plan, StepId};
+use engine::plan::{Plan, ProbeResult, StepId, Work};
 use engine::problem::{Advice, Failure, Remedy};
 use stdlib::args::{K3sArgs, VerbArgs};
 
@@ -19,6 +21,23 @@ const SETTING: &str = "in_place";
 /// Returns whether the whole run skips its drains.
 pub(crate) fn is_set(plan: &Plan) -> bool {
     plan.params.get(SETTING) == Some(&Value::Bool(true))
+}
+
+/// Expects no restart of a runtime that is up to date. A plan assumes a restart after any change of the node, which would need a
+/// drain, but the step restarts only for another release. Installing one is still refused.
+pub(crate) fn keep_runtimes(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) {
+    if !is_set(plan) {
+        return;
+    }
+    for (id, step) in plan.ids().zip(&mut plan.steps) {
+        if step.kind == Kind::Restart
+            && step.has(Property::RestartsRuntime)
+            && step.work.is_wanted()
+            && let Some(Ok(Check::Done(note))) = probes.get(&id)
+        {
+            step.work = Work::Done(note.clone());
+        }
+    }
 }
 
 /// Replaces the violations that the setting causes with one blocker, because their advice is to edit the playbook.
