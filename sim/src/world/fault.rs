@@ -104,7 +104,7 @@ catalogue! {
     OldStore, "F19", ALWAYS, ControlPlane, "the etcd member has custom v2 API data, so etcd 3.6 exits on startup";
     SlowApi, "F20", ALWAYS, ControlPlane, "API server requests hang while the etcd member on the same node is down";
     OldConnection, "F21", 1, Node, "when an API server stops, the kubelet keeps its stale connection for 15 minutes, and the node goes NotReady (once)";
-    OldApi, "F22", ALWAYS, Node, "new pods do not start while the kubelet is newer than one of the API servers";
+    OldApi, "F22", ALWAYS, Node, "new pods do not start while the kubelet is newer than an API server; on the control plane, only across v1.31";
     KubeletFlag, "F23", ALWAYS, Node, "after a minor version change, the kubelet exits on startup because of an unsupported flag";
     CopiedKubelet, "F24", ALWAYS, Node, "the kubelet's systemd unit runs a copy of the binary that packages do not update";
     LostPlugin, "F25", 1, Node, "the new kubelet package removes the CNI plugin, and new pods do not start until flannel restarts (once)";

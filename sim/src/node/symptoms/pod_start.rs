@@ -56,7 +56,13 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
     let oldest = oldest_apiserver(world);
     let initial = Release::parse_or_default(&world.shape.version);
     let node = world.nodes.get_mut(pod::node(object))?;
-    if oldest.is_some() && node.kubelet_minor() > oldest && node.fault_occurs(FaultKind::OldApi) {
+    // A control plane kubelet is ahead in every upgrade, which fails only across v1.31 (kubernetes/kubernetes#127316).
+    let is_affected = !node.control_plane || (oldest < Some(31) && node.kubelet_minor() >= Some(31));
+    if is_affected
+        && oldest.is_some()
+        && node.kubelet_minor() > oldest
+        && node.fault_occurs(FaultKind::OldApi)
+    {
         let message = "services have not yet been read at least once, cannot construct envvars";
         return waiting("CreateContainerConfigError", message.to_string());
     }
