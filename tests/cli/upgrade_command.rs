@@ -127,7 +127,7 @@ fn each_command_explains_the_same_mistakes() {
     }
     for command in ["plan", "run", "rehearse", "rbac"] {
         kup.run(command).exits(2).says(&format!("specify a version, as in `kup {command} v1."));
-        kup.run(&format!("{command} v1.33.5 --way-back 7d {SIM}"))
+        kup.run(&format!("{command} v1.34 --way-back 7d --sim 1+0@v1.33.13+k3s1"))
             .exits(2)
             .says("`--way-back` is not supported");
         kup.run(&format!("{command} --sim v1.34 --set target=v1.34.2"))
@@ -222,7 +222,6 @@ fn the_end_of_support_is_named_for_the_cluster_and_for_each_target() {
 fn mistakes_are_explained() {
     let kup = Kup::new();
     for (line, piece) in [
-        ("v1.33.5 --way-back 7d", "`--way-back` is not supported by std/kubeadm-patch"),
         ("newest", "`kup upgrade --sim 1+1@v1.33.4"),
         ("std/kubeadm-minor", "`kup run std/kubeadm-minor --sim"),
         ("--set target=v1.34.2", "`kup upgrade v1.34.2 --sim"),

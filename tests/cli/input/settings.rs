@@ -59,11 +59,12 @@ fn all_upgrades_accept_the_same_settings() {
     );
     accepts(kubeadm, "move_once early patches mirror key lost skip_phases unsaved candidates");
     accepts("kubeadm-minor kubeadm-and-os", "addons charts conflicts");
-    let of_minor = settings("kubeadm-minor").join(" ");
-    accepts("kubeadm-hops", &of_minor);
-    accepts("kubeadm-patch", &of_minor.replace(" way_back", ""));
     accepts("preflight", "windows_from");
-    assert!(!settings("kubeadm-patch").contains(&"way_back".to_string()));
+
+    let [patch, minor, hops] = ["kubeadm-patch", "kubeadm-minor", "kubeadm-hops"]
+        .map(|name| std::collections::BTreeSet::from_iter(settings(name)));
+    assert_eq!(patch, minor);
+    assert_eq!(hops, minor);
 }
 
 #[test]

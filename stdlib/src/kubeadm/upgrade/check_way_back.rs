@@ -124,8 +124,7 @@ fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
         let text = format!(
             "etcd on {node} is {tag}, but {to} needs at least {needed}, and etcd is not upgraded during the rollback window"
         );
-        let command = "kup run std/kubeadm-patch --set target=VERSION";
-        return refuse(text, &format!("upgrade to the latest {old} patch first: `{command}`"));
+        return refuse(text, &format!("upgrade to the latest {old} patch first, without `way_back`"));
     }
     Ok(format!("{to} can emulate {old} until you finish the upgrade"))
 }
@@ -146,7 +145,12 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
         return Ok(format!("already at {to}"));
     }
     let text = format!("{to} is a patch upgrade, so there is no older minor version to emulate");
-    refuse(text, &format!("upgrade without `way_back`: `kup run std/kubeadm-patch --set target={to}`"))
+    let hint = Advice::new(
+        "a rollback window needs a minor upgrade; to patch without one: ",
+        Remedy::set("way_back", "0s"),
+        "",
+    );
+    Err(VERSION_SKEW.failure(text, hint))
 }
 
 /// Returns the failure for a control plane on which another run keeps a way back open, with the next commands.
@@ -155,7 +159,7 @@ fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
     let version = &server.version;
     let old = server.behaves_like();
     let finish =
-        format!("to finish that upgrade instead: `kup run std/kubeadm-minor --set target={version}`");
+        format!("to finish that upgrade instead, repeat your command for {version} without `way_back`");
     let (whose, back) = match run {
         Some(run) => (
             format!("run {run} started this upgrade, and only that run can roll it back"),
