@@ -1,5 +1,6 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
+use operations::advice::upgrade::first_stop;
 use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
 use operations::plan::planning::Planned;
@@ -91,13 +92,8 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         } else if findings.must_pause() && !form.markdown {
             console.say(&console.layout().line("this plan would pause partway, so fix the cause first"));
             findings.print_way_out(&entered);
-        } else if has_summary {
-            let more = format!("{DIM}Use `--verbose` for details, or `--steps` to list every step.{RESET}");
-            console.say(&console.layout().line(&more));
-            // This command shows the plan again, and asks.
-            console.next(&args.command("run", &cli.context.global));
         } else {
-            console.next(&findings.view().run_command());
+            print_next(cli, args, &planned, &findings, has_summary);
         }
         std::mem::forget(planned.plan);
         Ok(Exit::Done)
@@ -105,6 +101,28 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
     // Do not drop large values, because this takes time and the process ends anyway.
     std::mem::forget(request);
     done
+}
+
+/// Prints the command that runs a plan. An intermediate version that a warning advises comes first.
+fn print_next(cli: &Cli, args: &RunOptions, planned: &Planned, findings: &Findings<'_>, has_summary: bool) {
+    let console = cli.console;
+    if has_summary {
+        let more = format!("{DIM}Use `--verbose` for details, or `--steps` to list every step.{RESET}");
+        console.say(&console.layout().line(&more));
+    }
+
+    if let Some(stop) = first_stop(&findings.verdict, planned, args) {
+        console.note(
+            "the first command stops at the version that a warning advises; the second runs this plan anyway",
+        );
+        console.next(&stop.command("run", &cli.context.global));
+    }
+    if has_summary {
+        // This command shows the plan again, and asks.
+        console.next(&args.command("run", &cli.context.global));
+    } else {
+        console.next(&findings.view().run_command());
+    }
 }
 
 async fn print_diffs(cli: &Cli, planned: &Planned) {

@@ -7,6 +7,7 @@ use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
 use engine::problem::{Accepted, accepting};
 use operations::advice::before_run::{WayOut, accepted_names, way_out, with_values};
+use operations::advice::upgrade::around_skew;
 use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::plan::checks::drains::order_line;
@@ -62,7 +63,8 @@ impl<'a> Findings<'a> {
         request: &'a RunRequest,
         planned: &'a Planned,
     ) -> Findings<'a> {
-        let verdict = Verdict::of_plan(planned).with_windows(&request.program, planned);
+        let verdict =
+            Verdict::of_plan(planned).with_windows(&request.program, planned).with_options(args, planned);
         let verdict = verdict.map_advice(|advice| cli.context.global.complete_advice(advice));
         Findings { cli, args, request, planned, verdict }
     }
@@ -133,6 +135,20 @@ impl<'a> Findings<'a> {
         if !planned.blockers.is_empty() {
             self.print_way_out(command);
         }
+        for (why, args) in around_skew(planned, self.args) {
+            cli.console.note(&one_line(&why));
+            cli.console.next(&self.changed_command(command, &args));
+        }
+    }
+
+    /// Returns the entered command with other options. They change the plan, so after a review it is a `kup plan`.
+    fn changed_command(&self, command: &Entered, args: &RunOptions) -> String {
+        let global = &self.cli.context.global;
+        if command.is_reviewed {
+            args.command("plan", global)
+        } else {
+            args.command(command.name, global) + &command.key
+        }
     }
 
     /// Returns whether the run must pause, even without a fault.
@@ -145,16 +161,13 @@ impl<'a> Findings<'a> {
         let console = self.cli.console;
         let Some(WayOut { set, accept }) = way_out(self.planned, self.args) else { return };
 
-        // The proposal changes the plan. So after a review, it is a `kup plan`, which starts no run.
-        let (subcommand, key) =
-            if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
         if command.is_reviewed {
             console.note(
                 "accepting a finding or changing a value produces a different plan, which needs a new review",
             );
         }
 
-        let line = with_values(self.args.clone(), &set).command(subcommand, &self.cli.context.global) + key;
+        let line = self.changed_command(command, &with_values(self.args.clone(), &set));
         if accept.is_empty() {
             return console.next(&line);
         }

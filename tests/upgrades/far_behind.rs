@@ -31,7 +31,7 @@ fn only_the_hop_to_v1_31_upgrades_all_api_servers_first() {
         assert_eq!(changes(&plan, &[server, kubelet]), order, "{line}");
     }
 
-    Kup::new().run("upgrade v1.31.14 --sim 3+0@v1.30.4 --fault F22@cp1 --fault F22@cp2 --yes").exits(0);
+    Kup::new().run("upgrade v1.32.13 --sim 3+0@v1.30.4 --fault F22@cp1 --fault F22@cp2 --yes").exits(0);
 }
 
 #[test]
@@ -61,7 +61,7 @@ workload = [
     };
 
     warnings("v1.31.14", "v1.34")
-        .prints("run `kup upgrade v1.32 --sim c.toml` first, then upgrade Calico to 3.31,");
+        .prints("with `kup upgrade v1.32.13 --sim c.toml`, then upgrade Calico to 3.31,");
     assert!(!warnings("v1.31.14", "v1.32").stdout.contains("Calico"));
     warnings("v1.32.13", "v1.34").prints("upgrade Calico to 3.31 first");
 }
@@ -77,6 +77,12 @@ fn etcd_gets_one_recommendation_and_nodes_leave_service_only_for_a_change() {
     let plan = plan(&Kup::new(), &format!("{line} --set etcd_patch=3.5.32,3.6.11"));
     assert_eq!(changes(&plan, &["patch etcd member"]).len(), 3 * 2);
     assert_eq!(changes(&plan, &["leave service"]).len(), 3 * (2 + 4));
+}
+
+#[test]
+fn a_check_that_the_first_hop_repeats_blocks_once() {
+    let said = Kup::new().run("plan v1.36.8 --sim 1+0@v1.34.2 --fault F17@cp1").exits(4).stderr;
+    assert_eq!(said.matches("blocked: check etcd").count(), 1, "{said}");
 }
 
 #[test]

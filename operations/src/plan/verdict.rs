@@ -10,6 +10,8 @@ use super::checks::{self, losses};
 use super::names::step_name;
 use super::planning::Planned;
 use super::windows::{self, Overrun};
+use crate::advice::upgrade;
+use crate::options::RunOptions;
 use crate::record::summary::RunSummary;
 
 /// The findings of the checks before a run.
@@ -38,6 +40,15 @@ impl Verdict {
             self.warnings.sort_by_key(|warning| warning.topic);
         }
         self
+    }
+
+    /// Adds the warnings about the user's options, and keeps these options in each proposed upgrade.
+    pub fn with_options(mut self, args: &RunOptions, planned: &Planned) -> Verdict {
+        if let Some(warning) = upgrade::early_kubelets(planned, args) {
+            self.warnings.insert(0, warning);
+            self.warnings.sort_by_key(|warning| warning.topic);
+        }
+        self.map_advice(|advice| upgrade::with_settings(advice, args))
     }
 
     /// Returns the verdict of a run that only checks.

@@ -260,8 +260,7 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
             "the servers run {server}, and should be upgraded to {first} before {to}, which ships etcd \
              {etcd}: without etcd {at_least} first, {what}; see {source}"
         );
-        let hint =
-            Advice::new("run the playbook with ", Remedy::set("target", first), &format!(" first. {hint}"));
+        let hint = Advice::new("upgrade with ", Remedy::set("target", first), &format!(" first. {hint}"));
         let forbids = *weight == Weight::Refuse && servers.len() > 1;
         findings.put(forbids, ETCD_RELEASE.here(text).with_hint(hint));
     }

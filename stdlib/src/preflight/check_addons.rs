@@ -92,7 +92,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
     let to_rke2 = args::version(cx, "to").is_ok_and(|to| to.vendor.starts_with(RKE2.mark));
     let stops = stops_before(&cx.inventory, to);
-    let first_move = first_move(&found, &stops, to);
+    let first_move = first_move(&cx.inventory, &found, &stops, to);
     let mut known = Vec::new();
     for Found { addon, release, is_of_rancher } in found {
         let addon = &TABLE.addon[addon];
@@ -111,8 +111,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
                 let finding = ADDON.at(&addon.name, format!("{name} {text}; see {}", addon.source));
                 let hint = addon.hint.as_ref().filter(|_| addon.releases.iter().all(|tested| tested.to < to));
                 let hint = match (&first_move, hint) {
-                    (Some(first), Some(own)) => format!("{first}; {own}"),
-                    (_, own) => own.cloned().unwrap_or_default(),
+                    (Some(first), Some(own)) => first.reworded(format!("{first}; {own}")),
+                    (_, own) => own.map(Advice::from).unwrap_or_default(),
                 };
                 findings.put(refuse, finding.with_hint(hint));
             }
@@ -125,7 +125,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         true => "the cluster has no known add-ons".to_string(),
         false => format!("add-ons: {}", known.join(", ")),
     };
-    findings.conclude(summary, first_move.as_deref().unwrap_or("upgrade these add-ons first"))
+    findings.conclude(summary, first_move.unwrap_or_else(|| "upgrade these add-ons first".into()))
 }
 
 /// Returns the intermediate minor versions of an upgrade. Only a kubeadm cluster can pass several in one run.
@@ -136,7 +136,7 @@ fn stops_before(cluster: &Inventory, to: Minor) -> Vec<Minor> {
 
 /// Returns how to begin an upgrade during which add-ons must change. Often no release supports both ends, so the
 /// cluster first goes as far as all add-ons allow.
-fn first_move(found: &BTreeSet<Found>, stops: &[Minor], to: Minor) -> Option<String> {
+fn first_move(cluster: &Inventory, found: &BTreeSet<Found>, stops: &[Minor], to: Minor) -> Option<Advice> {
     let next = *stops.first()?;
     let mut limits: Vec<(&Addon, Option<Minor>)> = Vec::new();
     for Found { addon, release, .. } in found {
@@ -156,8 +156,12 @@ fn first_move(found: &BTreeSet<Found>, stops: &[Minor], to: Minor) -> Option<Str
 
     let upgrades = upgrades.join(" and ");
     Some(match furthest {
-        Some(stop) => format!("run `kup upgrade {stop}` first, then upgrade {upgrades}, and plan {to} again"),
-        None => format!("upgrade {upgrades} first, and plan {to} again"),
+        Some(stop) => {
+            let patch = cluster.releases.releases.iter().filter(|release| release.minor() == stop).max()?;
+            let then = format!(", then upgrade {upgrades}, and plan {to} again");
+            Advice::new(&format!("stop at {stop} with "), Remedy::set("target", patch), &then)
+        }
+        None => format!("upgrade {upgrades} first, and plan {to} again").into(),
     })
 }
 
