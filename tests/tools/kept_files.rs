@@ -252,3 +252,17 @@ async fn files_that_kup_0_7_has_kept_are_restored() {
     assert_eq!(run.text("a"), "old\n");
     assert_eq!(fs::read_dir(run.0.path()).unwrap().count(), 1);
 }
+
+#[tokio::test]
+async fn a_deleted_directory_returns_with_its_attributes() {
+    let Some(run) = Run::with(&["d/inner/a"]) else { return };
+    // Not every file system has extended attributes, and the same copy preserves the time.
+    let modified = || fs::metadata(run.path("d/inner")).unwrap().modified().unwrap();
+    let before = modified();
+
+    run.command("edit", "rm -r d", &["d"]).await.unwrap();
+    run.undo(&["d"], false).await.unwrap();
+
+    assert_eq!(run.text("d/inner/a"), "old\n");
+    assert_eq!(modified(), before);
+}

@@ -162,9 +162,8 @@ impl Backup {
         for path in changed.iter().rev() {
             self.remove_if_new(host, path, now.get(path)).await?;
         }
-        for path in &changed {
-            self.put_back(host, path).await?;
-        }
+        self.put_back(host, &changed, &now).await?;
+        self.warn_of_lost_owners(&changed, &found);
 
         if self.directory.is_none() && !host.is_local() {
             host.make_folder(FOLDER).await?;
@@ -288,19 +287,42 @@ impl Backup {
         Ok(())
     }
 
-    async fn put_back(&self, host: &Host, path: &str) -> Result<()> {
-        let Some(old) = self.before.get(path) else { return Ok(()) };
-        if old.is_directory() {
-            file::change(host, &["mkdir", "-p", "-m", &old.mode, path]).await?;
-            file::change(host, &["chown", &old.owner, path]).await?;
-            return file::change(host, &["chmod", &old.mode, path]).await;
-        }
+    async fn put_back(&self, host: &Host, paths: &[String], now: &States) -> Result<()> {
+        // A deleted directory is copied with its content, because `mkdir` would lose its ACL and extended attributes.
+        let mut copied: Vec<String> = Vec::new();
+        for path in paths {
+            let Some(old) = self.before.get(path) else { continue };
+            if old.is_directory() && now.get(path).is_some_and(State::is_directory) {
+                file::change(host, &["chown", &old.owner, path]).await?;
+                file::change(host, &["chmod", &old.mode, path]).await?;
+                continue;
+            }
 
-        // The backup may be on another file system, and only a rename within one is atomic.
-        let part = beside(path, &format!("{}-part", self.id));
-        file::change(host, &["cp", "-a", "-T", &self.copy_of(path), &part]).await?;
-        file::change(host, &["mv", "-f", "-T", &part, path]).await?;
-        host.relabel_restored(path).await
+            if !copied.iter().any(|directory| path.starts_with(directory.as_str())) {
+                // The backup may be on another file system, and only a rename within one is atomic.
+                let part = beside(path, &format!("{}-part", self.id));
+                if old.is_directory() {
+                    file::change(host, &["mkdir", "-p", "-m", "0700", &part]).await?;
+                    copied.push(format!("{path}/"));
+                }
+                file::change(host, &["cp", "-a", "-T", &self.copy_of(path), &part]).await?;
+                file::change(host, &["mv", "-f", "-T", &part, path]).await?;
+            }
+            host.relabel_restored(path).await?;
+        }
+        Ok(())
+    }
+
+    /// Without root, `cp -a` silently makes the current user the owner of a copy.
+    fn warn_of_lost_owners(&self, paths: &[String], copies: &States) {
+        for path in paths {
+            if let Some(old) = self.before.get(path)
+                && copies.get(&self.copy_of(path)).is_some_and(|copy| copy.owner != old.owner)
+            {
+                let chown = format!("sudo chown -h {} {}", old.owner, shell_word(path));
+                warn_in_step(format!("restored {path}, but could not restore its owner: run `{chown}`"));
+            }
+        }
     }
 
     fn copies(&self) -> Vec<String> {
