@@ -57,6 +57,16 @@ pub struct UnfinishedChange {
     pub key: String,
     /// The data that the undo needs; `None` if it was not recorded.
     pub undo_state: Option<Value>,
+    /// The restarts and handlers in its lane that have started since, by [`crate::plan::Plan::restart_name`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restarts: Vec<String>,
+}
+
+impl UnfinishedChange {
+    /// Returns a key that sorts changes from oldest to newest. The ID of a run begins with its start time.
+    pub fn order(&self) -> (&str, u32) {
+        (&self.run, self.position)
+    }
 }
 
 const ADOPTED: &str = "adopted_changes";
@@ -64,8 +74,9 @@ const ADOPTED: &str = "adopted_changes";
 /// Adds the changes that a step adopts to its undo state, so that the journal keeps them.
 pub fn with_adopted(own: Value, adopted: Vec<UnfinishedChange>) -> Value {
     let mut changes = Vec::new();
-    for UnfinishedChange { run, position, key, undo_state } in adopted {
+    for UnfinishedChange { run, position, key, undo_state, restarts } in adopted {
         let mut fields = vec![Value::Word(run), Value::Number(position.into()), Value::Word(key)];
+        fields.push(Value::List(restarts.into_iter().map(Value::Word).collect()));
         fields.extend(undo_state);
         changes.push(Value::List(fields));
     }
@@ -82,12 +93,14 @@ pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
     for change in changes {
         if let Value::List(fields) = change
             && let [Value::Word(run), Value::Number(position), Value::Word(key), rest @ ..] = &fields[..]
+            && let [Value::List(restarts), rest @ ..] = rest
         {
             adopted.push(UnfinishedChange {
                 run: run.clone(),
                 position: *position as u32,
                 key: key.clone(),
                 undo_state: rest.first().cloned(),
+                restarts: restarts.iter().map(ToString::to_string).collect(),
             });
         }
     }

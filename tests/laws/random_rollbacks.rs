@@ -134,9 +134,8 @@ fn lane(random: &mut Random, is_server: bool) -> Vec<String> {
     lines
 }
 
-fn runbook(random: &mut Random, batch: usize, sequel: Sequel) -> String {
-    // In a second run, an earlier stage would overwrite the files of the unfinished lane, which a rollback reports as a conflict.
-    let stages = if sequel == Sequel::SecondRun { 1 } else { 2 + random.below(3) };
+fn runbook(random: &mut Random, batch: usize) -> String {
+    let stages = 2 + random.below(3);
     let mut lines = vec![r#"playbook "Random""#.to_string()];
     for stage in 0..stages {
         lines.push(format!("stage s{stage} {{"));
@@ -322,7 +321,7 @@ fn a_random_runbook_rolls_back_safely_and_completely() {
             [Sequel::Rollback, Sequel::Rollback, Sequel::Abort, Sequel::SecondRun][*seed as usize % 4];
         for _ in 0..10 {
             let batch = 1 + random.below(2) as usize;
-            let text = runbook(&mut random, batch, sequel);
+            let text = runbook(&mut random, batch);
             let kill = Point::Record { written: 1 + random.below(200) as usize, before_the_effects: true };
             let Some(wrong) = sim::runtime().block_on(Box::pin(problems(&text, batch, sequel, Some(kill))))
             else {

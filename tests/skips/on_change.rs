@@ -165,10 +165,48 @@ fn a_rollback_keeps_an_edit_between_two_runs() {
 }
 
 #[test]
-fn a_rollback_names_the_restart_that_only_the_aborted_run_may_have_reached() {
-    let stages = restart_after(FILE, FAILS);
-    let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
-    second.kup.run("rollback --yes").exits(0).prints("did not reach `restart service");
+fn a_rollback_undoes_the_edits_of_all_stages_before_an_adopted_one() {
+    let file = r#"write file "/etc/app.conf" text="VALUE\n""#;
+    let label = r#"ensure label "example.com/app" "VALUE""#;
+    let append = r#"run command "echo VALUE >> /etc/app.conf" keeps="/etc/app.conf""#;
+    for (early, late) in [(file, file), (file, append), (label, label)] {
+        let first = on_w1(&early.replace("VALUE", "one")).replace("stage workers", "stage first");
+        let stages = format!("{first}\n{}", restart_after(&late.replace("VALUE", "two"), FAILS));
+        let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
+        second.kup.run("rollback --yes").exits(0);
+        assert_eq!(changes(&next_run(second, &first, 0)), [""; 0], "{late}");
+    }
+}
+
+#[test]
+fn a_rollback_undoes_a_later_edit_that_only_the_aborted_run_has_reached() {
+    let [a, b] = ["a", "b"].map(|line| format!(r#"ensure line "/etc/app.conf" "{line}""#));
+    let aborted = abort(run(&on_w1(&format!("{a}; {b}; {FAILS}")), "", 3));
+    let second = next_run(aborted, &on_w1(&format!("{a}; {FAILS}; {b}")), 3);
+    second.kup.run("rollback --yes").exits(0);
+    next_run(second, &on_w1(r#"read command "cat /etc/app.conf""#), 3);
+}
+
+#[test]
+fn a_rollback_repeats_a_restart_only_if_the_aborted_run_has_reached_it() {
+    let restart = r#"drain; restart service "app"; wait healthy; uncordon"#;
+    let early = on_w1(&format!("{FILE}; {FAILS}; {restart}"));
+    let late = on_w1(&format!("{FILE}; {restart}; {FAILS}"));
+    let all =
+        ["write-file", "restart-service", "wait-healthy", "drain"].map(|step| format!("workers/w1/{step}"));
+
+    let without_restart = [all[0].clone(), all[2].clone()];
+    for (first, wanted) in [(&late, &all[..]), (&early, &without_restart[..])] {
+        let second = next_run(abort(run(first, "", 3)), &early, 3);
+        let events = second.kup.run("rollback --yes --json").json();
+        let undos = events.iter().filter(|event| event["type"] == "undo_done");
+        let undone: Vec<String> = undos.map(|event| event["step"].as_str().unwrap().to_string()).collect();
+        assert_eq!(undone, wanted);
+
+        let says = |text: &str| events.iter().any(|event| event.to_string().contains(text));
+        assert_eq!(says("another drain"), *first == late);
+        assert_eq!(says("did not reach `restart service"), *first == early);
+    }
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! The changes that stay pending until their lane has succeeded, and the steps that they trigger through `NAME.changed`.
 
-use dsl::program::{Expr, ExprKind, Read};
+use dsl::program::{Expr, ExprKind, Read, Role};
 use serde::{Deserialize, Serialize};
 
-use super::{Plan, StepId};
+use super::undo::saved_paths;
+use super::{Plan, Step, StepId, Undo};
+use crate::hash::Sha256;
 
 /// A step whose change is pending until its lane, and those of the steps that depend on it, have succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +22,59 @@ pub struct Trigger {
 }
 
 impl Plan {
+    /// Returns the changes in the lane of a restart or handler that it applies, and that can be pending.
+    pub fn applied_triggers(&self, restart: StepId) -> Vec<StepId> {
+        let changes = &self.step(restart).undo_after;
+        if changes.is_empty() {
+            return Vec::new();
+        }
+        self.steps_beside(restart).filter(|id| self.trigger(*id).is_some() && changes.contains(id)).collect()
+    }
+
+    /// Identifies a restart across runs, without revealing its command.
+    pub fn restart_name(&self, restart: StepId) -> String {
+        let mut hash = Sha256::default();
+        hash.update(self.step(restart).text.as_bytes());
+        format!("{:.12}", hash.hex())
+    }
+
+    /// Returns a step, and those in any stage that share a file or a field with it, directly or through each other.
+    pub(crate) fn editors(&self, id: StepId) -> Vec<StepId> {
+        let mut editors = vec![id];
+        let mut next = 0;
+        while let Some(editor) = editors.get(next).copied() {
+            next += 1;
+            for other in self.ids() {
+                if self.restore_same_target(editor, other) && !editors.contains(&other) {
+                    editors.push(other);
+                }
+            }
+        }
+        editors
+    }
+
+    fn restore_same_target(&self, first: StepId, second: StepId) -> bool {
+        let a = self.step(first);
+        let b = self.step(second);
+        if a.node != b.node || !restores_by_itself(a) || !restores_by_itself(b) {
+            return false;
+        }
+        if a.arg(Role::Key).is_some() {
+            return a.action == b.action
+                && a.arg(Role::Key) == b.arg(Role::Key)
+                && a.named_object() == b.named_object()
+                && self.subject(first) == self.subject(second);
+        }
+
+        // Only `keeps` can name a directory or a pattern.
+        let covers = |step: &Step, path: &str| match step.written_file() {
+            Some(file) => file == path,
+            None => saved_paths(step).iter().any(|kept| path.starts_with(*kept)),
+        };
+        saved_paths(a).into_iter().any(|path| covers(b, path))
+            || saved_paths(b).into_iter().any(|path| covers(a, path))
+    }
+
     /// Returns the trigger of which a step is the source.
     pub fn trigger(&self, source: StepId) -> Option<&Trigger> {
         let index = self.triggers.binary_search_by_key(&source, |trigger| trigger.source).ok()?;
@@ -36,4 +91,12 @@ pub(super) fn results(expr: &Expr) -> Vec<(StepId, Read)> {
         }
     }
     results
+}
+
+/// Returns whether the undo of a step restores a saved state, and needs no results of the run.
+fn restores_by_itself(step: &Step) -> bool {
+    if let Undo::Steps(steps) = &step.undo {
+        return step.arg(Role::KeptFiles).is_some() && steps.iter().all(|undo| undo.later.is_empty());
+    }
+    step.undo == Undo::Itself
 }

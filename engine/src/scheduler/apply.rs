@@ -34,7 +34,7 @@
 //! UndoFailed   UndoStarted      Undoing
 //! Skipped      UndoStarted      Undoing              (a user skipped it after it had started)
 //! Undone       UndoStarted      Undoing              (see `early_returns.rs` and `plan/rollback/order.rs`)
-//! Waiting      UndoStarted      Undoing              (a rollback repeats a wait that the run has not reached)
+//! Waiting      UndoStarted      Undoing              (a rollback repeats a wait or restart that the run has not reached)
 //! Undone       AttemptStarted   Running(probing)     (a step that failed or gave way, and was undone)
 //! UndoFailed   AttemptStarted   Running(probing)     (a failed step whose undo failed)
 //! Undoing      UndoDone         Undone

@@ -8,7 +8,7 @@ use dsl::program::{Expr, ExprKind, Kind, Role, Traits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
-use super::{Adopted, Operation, Scheduler, StepState};
+use super::{AdoptedUndos, Operation, Scheduler, StepState};
 use crate::check;
 use crate::plan::{Branch, StepId, Undo, eval_with_results, roles};
 use crate::problem::Failure;
@@ -40,8 +40,8 @@ pub struct Call {
     pub postponed: Vec<String>,
     /// The names of the findings that a person has accepted.
     pub accepted: Vec<String>,
-    /// For an undo: the changes of unfinished runs that it also reverts, newest first.
-    pub adopted: Vec<Adopted>,
+    /// For an undo: the changes of unfinished runs that it also reverts.
+    pub adopted: AdoptedUndos,
 }
 
 impl Scheduler {
@@ -118,7 +118,7 @@ impl Scheduler {
                 lane_node: self.node_of_local_step(id).map(str::to_string),
                 postponed: postponed.clone(),
                 accepted: accepted.clone(),
-                adopted: if is_undo { self.adopted_undos(id, is_line)? } else { Vec::new() },
+                adopted: if is_undo { self.adopted_undos(id, is_line)? } else { AdoptedUndos::default() },
             });
         }
         Ok(calls)

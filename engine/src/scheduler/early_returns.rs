@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::state::State;
+use super::state::{State, StepState};
 use crate::event::Event;
 use crate::plan::{Plan, StepId, service};
 
@@ -39,8 +39,14 @@ impl State {
         }
     }
 
-    /// Returns the drain under which a step has run, if its node has returned early.
+    /// Returns the drain under which a step has run, if its node has returned early. The same goes for a restart that
+    /// only an unfinished run has reached, unless this run has drained the node.
     pub(super) fn early_return_around(&self, plan: &Plan, id: StepId) -> Option<StepId> {
+        if self.is_adopted_restart(plan, id) {
+            let drain = plan.drain_around(id)?;
+            let record = self.step(drain);
+            return (record.state != StepState::Done && record.skipped_by.is_none()).then_some(drain);
+        }
         if self.early_returns.is_empty() || plan.step(id).is_wait() {
             return None;
         }

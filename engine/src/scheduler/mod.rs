@@ -34,7 +34,7 @@ use crate::law::{self, Guard};
 use crate::plan::rollback::Analysis;
 use crate::plan::{Gate, Plan, ScopeId, StepId};
 
-pub use self::adoption::Adopted;
+pub use self::adoption::{Adopted, AdoptedUndos};
 pub use self::calls::Call;
 use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};

@@ -36,7 +36,7 @@ impl Executor {
     }
 
     /// Reads the entries of a step's record. The scheduler does not retry a user's command, so the read has its own retries.
-    async fn read_pending(&self, id: StepId) -> Result<Vec<UnfinishedChange>, Failure> {
+    pub(super) async fn read_pending(&self, id: StepId) -> Result<Vec<UnfinishedChange>, Failure> {
         let Some((records, change)) = self.pending_change(id) else { return Ok(Vec::new()) };
         let read = || async move { records.read(change).await };
         let Some(text) = Box::pin(retried(&self.session.ports, read)).await? else { return Ok(Vec::new()) };
@@ -93,15 +93,36 @@ impl Executor {
 
     /// Records a change before it starts. A failure only warns, because the change may repair the disk or the API.
     pub(super) async fn record_pending_change(&self, id: StepId, key: &str, masked_state: Value) {
+        Box::pin(self.record_restart(id)).await;
         if self.plan.trigger(id).is_none() {
             return;
         }
 
         let run = self.session.run_id.clone();
-        let own = UnfinishedChange { run, position: id.0, key: key.into(), undo_state: Some(masked_state) };
+        let own = UnfinishedChange {
+            run,
+            position: id.0,
+            key: key.into(),
+            undo_state: Some(masked_state),
+            restarts: Vec::new(),
+        };
         if let Err(failure) = Box::pin(self.add_pending(id, own)).await {
             let cause = failure.message;
             warn_in_step(format!("cannot record this change, so resume this run if it stops: {cause}"));
+        }
+    }
+
+    /// Adds a restart to the records of the changes that it is about to apply. Without this, a later rollback only warns.
+    async fn record_restart(&self, id: StepId) {
+        for source in self.plan.applied_triggers(id) {
+            let name = self.plan.restart_name(id);
+            let Some(mut entries) = self.read_pending(source).await.or_log() else { continue };
+            if let Some(newest) = entries.last_mut()
+                && !newest.restarts.contains(&name)
+            {
+                newest.restarts.push(name);
+                self.write_pending(source, entries).await.or_log();
+            }
         }
     }
 
@@ -149,7 +170,13 @@ impl Executor {
 
 /// Parses a record. For one of kup 0.7.0, it assumes that the step has kept its key.
 fn parse(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> {
-    let old = || UnfinishedChange { run: text.into(), position: id.0, key: key.into(), undo_state: None };
+    let old = || UnfinishedChange {
+        run: text.into(),
+        position: id.0,
+        key: key.into(),
+        undo_state: None,
+        restarts: Vec::new(),
+    };
     let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
     for entry in &mut entries {
         // The ID becomes part of a path.

@@ -291,6 +291,8 @@ impl Scheduler {
         let returned =
             self.state.early_return_around(&self.plan, id).filter(|drain| self.has_changed(*drain));
         let node = match returned {
+            // Only an unfinished run has reached this drain.
+            Some(drain) if self.state.step(drain).attempt == 0 => return Some(drain),
             Some(drain) => service::kept_out(self.plan.step(drain)),
             None => law::undo_needs_drained(self.plan.step(id)),
         };
@@ -403,6 +405,9 @@ impl Scheduler {
     /// Returns whether the step has an undo, and may have made a change that was not undone.
     pub fn can_undo(&self, id: StepId) -> bool {
         let has_undo = matches!(self.plan.step(id).undo, Undo::Itself | Undo::Steps(_));
+        if has_undo && self.state.is_adopted_restart(&self.plan, id) {
+            return true;
+        }
         has_undo && self.has_changed(id) && !self.state.is_needless_restart(&self.plan, id)
     }
 

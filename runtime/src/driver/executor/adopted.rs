@@ -4,7 +4,7 @@ use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use engine::plan::{Step, UndoStep};
 use engine::problem::{Advice, Failure, Remedy};
-use engine::scheduler::{Adopted, Call};
+use engine::scheduler::{Adopted, AdoptedUndos, Call};
 
 use super::{Executor, Job, guarded};
 use crate::action::Check;
@@ -12,17 +12,38 @@ use crate::driver::script_context::ScriptContext;
 use crate::step_warnings::warn_in_step;
 
 impl Executor {
-    /// Undoes adopted changes, newest first. `restore` is the undo step for the files that a command keeps.
+    /// Returns the adopted changes and the pending ones that were made on top of them, newest first.
+    pub(super) async fn changes_to_undo(&self, undos: AdoptedUndos) -> Result<Vec<Adopted>, Failure> {
+        let mut all = undos.changes;
+        if all.is_empty() {
+            return Ok(all);
+        }
+
+        for (step, call) in undos.other_editors {
+            for change in self.read_pending(step).await? {
+                let is_newer = all.iter().any(|known| known.change.order() < change.order());
+                let is_known = all.iter().any(|known| known.change.order() == change.order());
+                if is_newer && !is_known && change.run != self.session.run_id {
+                    all.push(Adopted { step, call: call.clone(), change, warning: None });
+                }
+            }
+        }
+        all.sort_by(|a, b| b.change.order().cmp(&a.change.order()));
+        Ok(all)
+    }
+
+    /// Undoes adopted changes in order.
     pub(super) async fn undo_adopted(
         &self,
         attempt: u32,
         all: &[Adopted],
         has_own_change: bool,
-        restore: Option<(&UndoStep, &Call)>,
     ) -> Result<(), Failure> {
         for (index, adopted) in all.iter().enumerate() {
             let run = &adopted.change.run;
-            let is_file = restore.is_some() || self.plan.step(adopted.step).kind == Kind::File;
+            let step = self.plan.step(adopted.step);
+            let restore = step.undo.steps().iter().find(|undo| restores_kept_files(step, undo));
+            let is_file = restore.is_some() || step.kind == Kind::File;
             let is_overwritten = has_own_change || index > 0;
 
             // A file's backup describes itself, but other verbs need their recorded state.
@@ -53,16 +74,21 @@ impl Executor {
                 guarded(job.action.undo(&job.cx, &state)).await
             };
 
-            match undone {
-                // Someone edited the file between the runs, and the rollback has just restored that edit.
-                Err(conflict)
-                    if is_overwritten && is_file && conflict.hint.remedies().contains(&Remedy::SKIP) =>
-                {
-                    warn_in_step(format!("the change by run {run} stays: {}", conflict.message));
-                    return Ok(());
-                }
-                undone => undone?,
+            let Err(failure) = undone else { continue };
+            if !is_file || !failure.hint.remedies().contains(&Remedy::SKIP) {
+                return Err(failure);
             }
+
+            let message = format!(
+                "the change by run {run} stays: {}; the edit may come from another step of either run",
+                failure.message
+            );
+            if !is_overwritten {
+                return Err(Failure { message, ..failure });
+            }
+            // The file was edited between the two changes, and the rollback has just restored that edit.
+            warn_in_step(message);
+            return Ok(());
         }
         Ok(())
     }
@@ -71,10 +97,13 @@ impl Executor {
         &self,
         attempt: u32,
         adopted: &Adopted,
-        restore: Option<(&UndoStep, &Call)>,
+        restore: Option<&UndoStep>,
     ) -> Result<Job, Failure> {
         let mut job = match restore {
-            Some((undo, call)) => self.single(undo, call.clone(), attempt, ScriptContext::default())?,
+            Some(undo) => {
+                let call = Call { args: undo.args.clone(), ..adopted.call.clone() };
+                self.single(undo, call, attempt, ScriptContext::default())?
+            }
             None => self.step(adopted.step, attempt, vec![adopted.call.clone()])?,
         };
         job.cx.key = adopted.change.key.clone();
@@ -84,7 +113,8 @@ impl Executor {
 
     /// Fails while a change that kup cannot undo is still in place.
     pub(super) async fn expect_reverted(&self, attempt: u32, adopted: &Adopted) -> Result<(), Failure> {
-        let job = self.step(adopted.step, attempt, vec![adopted.call.clone()])?;
+        let call = Call { key: adopted.change.key.clone(), ..adopted.call.clone() };
+        let job = self.step(adopted.step, attempt, vec![call])?;
         if let Check::Needs { .. } = job.check().await? {
             self.forget_change(adopted.step, &adopted.change.run).await;
             return Ok(());
@@ -103,13 +133,9 @@ impl Executor {
     /// Removes the records of adopted changes after their undo.
     pub(super) async fn release_adopted(&self, all: &[Adopted]) {
         for adopted in all {
-            let run = &adopted.change.run;
-            self.forget_change(adopted.step, run).await;
-            if let Some(restart) = adopted.missed_restart {
-                let restart = self.plan.step(restart).short_text();
-                warn_in_step(format!(
-                    "this run did not reach `{restart}`; if run {run} did, repeat it after the rollback"
-                ));
+            self.forget_change(adopted.step, &adopted.change.run).await;
+            if let Some(warning) = &adopted.warning {
+                warn_in_step(warning.clone());
             }
         }
     }

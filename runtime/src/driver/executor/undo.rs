@@ -63,6 +63,7 @@ impl Executor {
         }
 
         let adopted = calls.last().map(|call| call.adopted.clone()).unwrap_or_default();
+        let adopted = Box::pin(self.changes_to_undo(adopted)).await?;
         let has_own_change = !is_pending(before);
         match &what.undo {
             Undo::Nothing if what.is_wait() => self.repeat_wait(step, attempt, calls).await,
@@ -75,7 +76,7 @@ impl Executor {
                     let before = self.session.secrets.restore_state(before.clone())?;
                     guarded(action.undo(&cx, &before)).await?;
                 }
-                self.undo_adopted(attempt, &adopted, has_own_change, None).await?;
+                self.undo_adopted(attempt, &adopted, has_own_change).await?;
                 self.release_adopted(&adopted).await;
                 Ok(())
             }
@@ -90,9 +91,9 @@ impl Executor {
 
                 for (undo, call) in steps.iter().zip(calls) {
                     continues();
-                    self.run_undo_step(step, attempt, undo, call.clone(), steps.len() > 1).await?;
+                    self.run_undo_step(step, attempt, undo, call, steps.len() > 1).await?;
                     if restores_kept_files(what, undo) {
-                        self.undo_adopted(attempt, &adopted, has_own_change, Some((undo, &call))).await?;
+                        self.undo_adopted(attempt, &adopted, has_own_change).await?;
                     }
                 }
                 self.release_adopted(&adopted).await;
