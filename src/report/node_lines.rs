@@ -83,6 +83,9 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         lines.push(("unfinished", text));
     }
 
+    if scheduler.state().rollback_started {
+        lines.extend(saved.kept_certificates().map(|text| ("not rolled back", text)));
+    }
     for text in released_holds(saved) {
         lines.push(("possibly unheld", text));
     }

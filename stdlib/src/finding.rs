@@ -3,7 +3,7 @@
 
 use engine::claim::Name;
 use engine::inventory::{Inventory, Node};
-use engine::plan::Plan;
+use engine::plan::{Plan, Step};
 use engine::problem::{Advice, Failure, Finding};
 
 /// A kind of finding.
@@ -215,10 +215,12 @@ pub fn fails_later(finding: &Finding, plan: &Plan, inventory: &Inventory) -> boo
     let mut drained =
         wanted().filter(|step| step.drains()).filter_map(|step| inventory.nodes.get(step.node.as_ref()?));
 
-    // A snapshot needs every member, and so does taking one out of service, unless it leaves for good.
+    // A snapshot or a renewal needs every member, and so does taking one out of service, unless it leaves for good.
     if finding.kind == "check-etcd" {
         let ensures = |name: Name| wanted().any(|step| name.is_in(&step.ensures));
-        return ensures(Name::Snapshot) || (drained.any(|node| node.etcd) && !ensures(Name::Deleted));
+        return ensures(Name::Snapshot)
+            || renews_certificates(plan)
+            || (drained.any(|node| node.etcd) && !ensures(Name::Deleted));
     }
 
     // A silent kubelet terminates no pod, and health waits need the whole control plane.
@@ -226,7 +228,20 @@ pub fn fails_later(finding: &Finding, plan: &Plan, inventory: &Inventory) -> boo
         let is_silent = node.taints.iter().any(|taint| taint.starts_with("node.kubernetes.io/unreachable="));
         !node.ready && (is_silent || node.control_plane)
     };
-    NODE_NOT_READY.is(finding) && drained.any(|node| finding.places.contains(&node.name) && is_down(node))
+    let is_named = |node: &Node| finding.places.contains(&node.name) && is_down(node);
+    let stops_renewal = renews_certificates(plan)
+        && inventory.nodes.values().any(|node| node.control_plane && is_named(node));
+    NODE_NOT_READY.is(finding) && (stops_renewal || drained.any(is_named))
+}
+
+/// Returns whether a plan renews kubeadm's certificates.
+pub fn renews_certificates(plan: &Plan) -> bool {
+    plan.steps.iter().any(is_renewal)
+}
+
+/// Returns whether a step does so.
+pub fn is_renewal(step: &Step) -> bool {
+    step.action == "certs renew"
 }
 
 /// Returns the place in `node-test@w1:dns`, which accepts a regression on one node.

@@ -12,6 +12,8 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ("src/run/downgrades.rs", &["check versions"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
     ("src/run/output.rs", &["etcd backup"]),
+    // A renewal has no claim, but needs other advice for lost nodes and rollbacks.
+    ("stdlib/src/finding.rs", &["certs renew"]),
     // Only this check shows that the user has asked for a new runtime.
     ("stdlib/src/preflight/of_plan/mod.rs", &["check runtime"]),
 ];

@@ -175,7 +175,10 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             commands.extend(culprits::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
             commands.extend(node_rollbacks(saved));
-            if saved.plan().has_work() && !culprits::is_beyond_rollback(saved) {
+            commands.extend(culprits::renewal_of_others(saved));
+            let undoes_nothing = saved.kept_certificates().is_some()
+                && !saved.plan().ids().any(|id| saved.scheduler().can_undo(id));
+            if saved.plan().has_work() && !undoes_nothing && !culprits::is_beyond_rollback(saved) {
                 commands.extend(rollback);
             }
         }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use runtime::failed_read::OrLog;
+use runtime::port::WITHOUT_API;
 use runtime::real;
 use stdlib::hosts::{Host, Role, ssh_list};
 
@@ -28,6 +29,10 @@ pub(super) fn from_option(cx: &Context, ssh: Option<&str>) -> Result<Vec<Host>> 
 
 /// Adds the control plane nodes to each run that a connection error proposes, because that run cannot ask the API for them.
 pub(super) fn complete(cx: &Context, mut error: Error) -> Error {
+    if error.hints.iter().any(|hint| hint == WITHOUT_API) {
+        error.hints.extend(stdlib::inventory::expiry_hint(&error.message).map(String::from));
+    }
+
     let Some(option) = guess(cx) else { return error };
     let options = GlobalOptions { cluster: format!(" {option}"), ..GlobalOptions::default() };
     let completed: Vec<String> = error.hints.iter().map(|hint| options.complete_hint(hint)).collect();

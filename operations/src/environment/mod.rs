@@ -146,6 +146,13 @@ impl Environment {
             Some(ssh) if self.is_real() && !args.no_cluster => {
                 hosts_at(ports, ssh, self.hosts().unwrap_or_default(), &args.without).await.map(Some)
             }
+            Some(ssh) if !self.is_real() && args.no_cluster => {
+                // The destinations of real machines match no simulated host, and stand for all of them.
+                let mut listed = self.hosts().unwrap_or_default();
+                let given = hosts::ssh_list::parse(ssh).unwrap_or_default();
+                listed.retain(|host| given.iter().any(|one| one.name == host.name));
+                Ok(if listed.is_empty() { self.hosts() } else { Some(listed) })
+            }
             _ => Ok(self.hosts()),
         }
     }

@@ -163,6 +163,14 @@ impl GlobalOptions {
         if verb != "upgrade" && words.next().is_none_or(|word| word.starts_with('-')) {
             return line.to_string();
         }
+        // A command that lists its nodes must not lead from a simulation to real machines.
+        if has_option(line, "--no-cluster")
+            && has_option(line, "--ssh")
+            && !has_option(line, "--sim")
+            && let Some(sim) = stdlib::hosts::ssh_list::option(&self.cluster, "--sim")
+        {
+            return self.complete(&format!("{line} --sim {}", shell_word(&sim)));
+        }
         let has_cluster = ["--sim", "--ssh", "--hosts"].iter().any(|option| has_option(line, option));
         let cluster = if has_cluster { "" } else { self.cluster.as_str() };
         self.complete(&format!("{line}{cluster}"))

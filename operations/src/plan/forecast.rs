@@ -78,7 +78,12 @@ async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
         let unknown = vec!["the order of the steps is unknown".into()];
         return PlanForecast { unknown, ..PlanForecast::default() };
     };
-    drain_forecast::of_plan(&read_only(ports.clone()), plan, &estimate.changes, replacement).await
+    let mut forecast =
+        drain_forecast::of_plan(&read_only(ports.clone()), plan, &estimate.changes, replacement).await;
+    if let Some(cluster) = &mut forecast.cluster {
+        std::sync::Arc::make_mut(cluster).note_logins(inventory);
+    }
+    forecast
 }
 
 /// Plays the run through at each pace, and adds its times, its drains, its impact and its dangers to the plan.

@@ -30,7 +30,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::checks::{gone, in_place, needs};
+use crate::plan::checks::{gone, in_place, needs, symptoms};
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::names::step_name;
 use crate::plan::timetable::Timetable;
@@ -264,6 +264,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     needs::check(&mut plan, &session, &mut blockers, &fails_now, &mut risks).await;
     let mut violations = law::violations(&plan, &session.inventory);
     blockers.extend(in_place::blocker(&plan, &mut violations));
+    symptoms::refer_to_cause(&mut blockers, &session.inventory);
     let unsendable = driver::unsendable(&plan, &session.secrets).await;
 
     Ok(Planned {

@@ -9,7 +9,8 @@ use engine::plan::{StepId, service};
 use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
-use stdlib::finding::{ADMISSION, MISSING_IMAGE, NODE_TEST};
+use stdlib::finding::{ADMISSION, MISSING_IMAGE, NODE_TEST, renews_certificates};
+use stdlib::health::lost::remaining_servers;
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -293,6 +294,23 @@ pub(crate) fn replacement(saved: &RunRecord) -> Option<Proposal> {
     let mut set = vec![("old", node), ("gone", "true")];
     set.extend(patches.as_deref().map(|folder| ("patches", folder)));
     Some(Proposal::new(Remedy::run(REPLACE, &set), format!("replace {node} if it is gone for good")))
+}
+
+/// Returns the run that finishes a renewal without the API on the nodes that are still up.
+pub(crate) fn renewal_of_others(saved: &RunRecord) -> Option<Proposal> {
+    let mut down = Vec::new();
+    for (step, failed) in saved.unsolved_failures() {
+        down.extend(saved.plan().step(step).node.as_deref().filter(|_| failed.failure.unreachable));
+    }
+    let ssh =
+        remaining_servers(&saved.stored.inventory, &down).filter(|_| renews_certificates(saved.plan()))?;
+
+    let mut args = saved.run_options().filter(|args| args.only.is_empty())?;
+    args.ssh = Some(ssh);
+    args.hosts = None;
+    args.no_cluster = true;
+    args.without.clear();
+    Some(Proposal::new_run(args, format!("renew without {}; may interrupt the API", down.join(", "))))
 }
 
 /// Returns whether the advice of a step's failure has the commands that end it. Its culprit then needs no repair.

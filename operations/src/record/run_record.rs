@@ -307,6 +307,19 @@ impl RunRecord {
         self.changed_files().iter().any(|path| own.contains(path))
     }
 
+    /// Describes the certificates that the run has renewed, which no rollback restores.
+    pub fn kept_certificates(&self) -> Option<String> {
+        let plan = self.plan();
+        let renewed = plan.ids().filter(|id| {
+            stdlib::finding::is_renewal(plan.step(*id)) && self.state().step(*id).undo_state.is_some()
+        });
+        let nodes: BTreeSet<&str> = renewed.filter_map(|id| plan.step(id).node.as_deref()).collect();
+        let nodes = Vec::from_iter(nodes).join(", ");
+        (!nodes.is_empty()).then(|| {
+            format!("any certificates renewed on {nodes}; the old ones are in /etc/kubernetes/kup-certs-*")
+        })
+    }
+
     /// Returns the local files of the steps that have failed. A person may repair them, also in a run with `--plan`.
     fn files_of_failed_steps(&self) -> BTreeSet<&str> {
         let plan = self.plan();

@@ -3,6 +3,8 @@
 use engine::inventory::Node;
 use engine::plan::{NewSettings, StepId};
 use engine::scheduler::{Input, StepState};
+use stdlib::finding::renews_certificates;
+use stdlib::health::lost::renewal_without;
 
 use crate::identity::whoami;
 use crate::plan::accept::check_reason;
@@ -136,9 +138,15 @@ pub fn must_be_excludable(saved: &RunRecord, node: &str) -> Result<()> {
     if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
         return Ok(());
     }
-    let hint = format!(
+    let mut hint = format!(
         "if its machine is gone for good, make sure that it is powered off, then replace it, which rules out a control plane downgrade: `kup run std/node-replace --set old={node} --set gone=true`"
     );
+    // A replacement needs the API.
+    let inventory = &saved.stored.inventory;
+    if inventory.cluster.is_empty() {
+        let renewal = renewal_without(inventory, &[node]).filter(|_| renews_certificates(saved.plan()));
+        hint = renewal.unwrap_or_else(|| format!("bring it back up, then run `kup resume {}`", saved.id()));
+    }
     let error = Error::usage(format!("`{node}` cannot be excluded: the other nodes depend on it"));
     Err(error.hint(saved.options.complete_hint(&hint)))
 }

@@ -55,7 +55,8 @@ impl KnownCluster {
                 Error::usage("without a cluster, kup cannot choose a playbook")
                     .hint("run a playbook with `kup run`; list them with `kup doc playbooks`")
             })?;
-            Ok((stdlib::inventory::cluster(&kube).await.map_err(Error::of_failure)?, name))
+            let read = stdlib::inventory::cluster(&kube).await.map_err(stdlib::inventory::api_error);
+            Ok((read.map_err(|error| Error::of(Exit::Environment, error.hinted()))?, name))
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
         let inventory = inventory.without(&args.without);

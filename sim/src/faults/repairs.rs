@@ -28,6 +28,7 @@ pub(crate) fn repair(shared: &Shared, name: &str) {
         for fault in faults {
             undo(&mut world, fault.kind, name);
         }
+        node::certificates::repair(&mut world, name);
         world.nodes_changed();
     }
     node::repair(shared, name);

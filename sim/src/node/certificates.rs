@@ -62,6 +62,28 @@ pub(crate) fn renew_kubelet(process: &Process, name: &str, path: &str) {
     }
 }
 
+/// Returns whether a node restarts after its certificates expired, while another control plane node is dead. That outage is
+/// unavoidable: the dead node can only be replaced once the cluster works again.
+pub(crate) fn is_forced_restart(world: &World, name: &str) -> bool {
+    world.shape.expired.iter().flat_map(|expired| &expired.control_plane).any(|node| node == name)
+        && world.nodes.get(name).is_some_and(|node| node.files.text("/var/lib/kup/certs-renew").is_some())
+        && world.control_plane().any(|other| !world.nodes[other].up)
+}
+
+/// Replaces the expired certificates of a node, as a person would.
+pub(crate) fn repair(world: &mut World, name: &str) {
+    let end = world.now() + kubelet::CERTIFICATE_LIFETIME;
+    let Some(node) = world.nodes.get_mut(name) else { return };
+    if kubelet_error(node).is_some() {
+        node.files.write(ROTATED, pem(name, end), 0o600);
+    }
+    if node.control_plane && node.certificates.is_zero() {
+        node.certificates = end;
+        node.locked_out.clear();
+        renew_etcd(world, name, end);
+    }
+}
+
 /// Renews the certificates of an etcd member, whose peers then accept it again.
 pub(crate) fn renew_etcd(world: &mut World, name: &str, end: Duration) {
     let Some(node) = world.nodes.get_mut(name) else { return };

@@ -404,7 +404,10 @@ impl Findings {
         let (failed, taken): (Vec<&String>, Vec<&String>) =
             down.difference(&self.down).partition(|name| has_failed(name.as_str()));
         let changed = taken.into_iter().find(|name| **name != self.changed).cloned();
-        if let Some(changed) = changed.as_ref().filter(|_| failed.is_empty()) {
+        if let Some(changed) = changed
+            .as_ref()
+            .filter(|name| failed.is_empty() && !crate::node::certificates::is_forced_restart(world, name))
+        {
             // The hosts of an external etcd are counted separately.
             let is_server = |name: &str| world.nodes.get(name).is_some_and(|node| node.control_plane);
             let same = |name: &&String| is_server(name) == is_server(changed);

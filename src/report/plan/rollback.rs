@@ -28,6 +28,9 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord, node: Option<&str>) -> St
     for row in rows(saved.plan(), &steps) {
         text += &format!("\n{}", layout.line(&format!("  {}", one_line(&row))));
     }
+    if let Some(kept) = saved.kept_certificates() {
+        text += &format!("\n{}", layout.line(&format!("The rollback keeps {kept}")));
+    }
     text
 }
 

@@ -43,6 +43,7 @@ pub(crate) struct BudgetOutlook<'b> {
 /// Reads the pods of some budgets. Returns the outlook of each budget with a pod on a node that `is_drained`.
 pub(crate) async fn read_budgets<'b>(
     ports: &runtime::port::Ports,
+    inventory: &engine::inventory::Inventory,
     budgets: &'b [PodDisruptionBudget],
     is_drained: impl Fn(&str) -> bool,
 ) -> Result<Vec<BudgetOutlook<'b>>> {
@@ -57,6 +58,7 @@ pub(crate) async fn read_budgets<'b>(
     futures::stream::iter(reads).buffered(AT_ONCE).try_collect::<()>().await?;
     let mut cluster = cluster.into_inner().unwrap_or_else(PoisonError::into_inner);
     cluster.connect();
+    cluster.note_logins(inventory);
 
     let mut evicted: BTreeMap<BudgetId, Vec<&PodState>> = BTreeMap::new();
     for pod in cluster.pods.iter().filter(|pod| !pod.stays) {

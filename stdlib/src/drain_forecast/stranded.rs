@@ -3,6 +3,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 
+use super::Cluster;
 use crate::health;
 use crate::health::lost::Absence;
 use crate::verb::*;
@@ -54,5 +55,17 @@ impl Stranded {
              delete its PVC and the pod, and rebuild this replica from the others"
         );
         Some(text.into())
+    }
+}
+
+impl Cluster {
+    /// Notes which NotReady nodes kup has logged in to, so that no advice removes them.
+    pub fn note_logins(&mut self, inventory: &Inventory) {
+        for budget in &mut self.budgets {
+            let Stranded { held, replaced, .. } = &mut budget.stranded;
+            for (node, absence) in held.iter_mut().chain(replaced) {
+                *absence = absence.with_login(inventory, node);
+            }
+        }
     }
 }

@@ -25,6 +25,8 @@ pub enum Absence {
     Brief,
     /// It is unlikely to return by itself.
     Lost,
+    /// Its machine is up, so only the kubelet needs a repair.
+    KubeletOnly,
 }
 
 impl Absence {
@@ -40,23 +42,30 @@ impl Absence {
         Absence::of(ready_condition(node), now)
     }
 
+    /// Corrects the cluster's view: a machine that kup has logged in to while it was NotReady is not lost.
+    pub(crate) fn with_login(self, inventory: &Inventory, name: &str) -> Absence {
+        let is_up = inventory.nodes.get(name).is_some_and(|node| !node.ready && !node.cgroup.is_empty());
+        if is_up { Absence::KubeletOnly } else { self }
+    }
+
     /// Returns how to repair or remove a node. One that the inventory lacks is an excluded worker.
     pub(crate) fn advice(self, inventory: &Inventory, name: &str) -> String {
-        if self == Absence::Brief {
-            return format!(
-                "{name} has only just become NotReady and may be rebooting; try again in two minutes"
-            );
+        match self.with_login(inventory, name) {
+            Absence::Brief => {
+                format!("{name} has only just become NotReady and may be rebooting; try again in two minutes")
+            }
+            Absence::Lost => format!(
+                "{name} is down: start its machine or its kubelet. {IF_GONE}, then {}",
+                removal(inventory, name)
+            ),
+            Absence::KubeletOnly => kubelet_first(name),
         }
-        format!(
-            "{name} is down: start its machine or its kubelet. {IF_GONE}, then {}",
-            removal(inventory, name)
-        )
     }
 
     /// Returns the advice for a node whose pods use up a PDB.
     pub(crate) fn pod_advice(self, inventory: &Inventory, name: &str) -> String {
         let advice = self.advice(inventory, name);
-        if self == Absence::Brief {
+        if self.with_login(inventory, name) != Absence::Lost {
             return advice;
         }
         format!(
@@ -64,6 +73,33 @@ impl Absence {
              `kubectl taint nodes {name} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`"
         )
     }
+}
+
+/// Returns the advice for a problem that is only a symptom of a broken kubelet.
+pub fn kubelet_first(name: &str) -> String {
+    format!("fix the kubelet on {name} first")
+}
+
+/// Returns the value of `--ssh` that leaves some nodes out of a run without the API, if a control plane node remains.
+pub fn remaining_servers(inventory: &Inventory, down: &[&str]) -> Option<String> {
+    let up =
+        inventory.nodes.values().filter(|node| node.control_plane && !down.contains(&node.name.as_str()));
+    let up: Vec<&str> = up.map(|node| node.ssh.as_str()).collect();
+    (inventory.cluster.is_empty() && !down.is_empty() && !up.is_empty()).then(|| up.join(","))
+}
+
+/// Returns the command that renews the certificates at some SSH destinations.
+pub(crate) fn renewal(ssh: &str) -> String {
+    format!("kup run std/certs-renew --no-cluster --ssh {}", Remedy::shell(&[ssh]).line(""))
+}
+
+/// Returns the advice for dead nodes in a run without the API. Removing them needs the API, so the renewal comes first.
+pub fn renewal_without(inventory: &Inventory, down: &[&str]) -> Option<String> {
+    let command = renewal(&remaining_servers(inventory, down)?);
+    Some(format!(
+        "to renew expired certificates without {}, list only the nodes that are up: `{command}`; each restart may interrupt the API",
+        down.join(", ")
+    ))
 }
 
 pub(crate) fn ready_condition(node: &Object) -> Option<&NodeCondition> {

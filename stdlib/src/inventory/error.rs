@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use crate::checks::MOST_NAMED;
 use crate::components::component::SERVER;
-use crate::health::lost::Absence;
+use crate::health::lost::{Absence, renewal_without};
 
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
 const COMPARED: usize = 20;
@@ -58,9 +58,20 @@ pub(super) fn nothing() -> InventoryError {
 }
 
 /// Returns the error for an API that could not be read.
-pub(super) fn api(failure: Failure) -> InventoryError {
+pub fn api(failure: Failure) -> InventoryError {
     let is_silent = failure.busy && failure.hint.is_empty();
-    with_hint(&failure.message, if is_silent { WITHOUT_API } else { &failure.hint })
+    if !is_silent {
+        return with_hint(&failure.message, &failure.hint);
+    }
+    of(Hinted::new(&failure.message, WITHOUT_API).hint(expiry_hint(&failure.message).unwrap_or_default()))
+}
+
+/// Returns a hint if a connection error suggests that no API server runs, also behind a load balancer or a virtual IP. A kubelet
+/// with an expired certificate starts none after a reboot: kubernetes/website#42944.
+pub fn expiry_hint(error: &str) -> Option<&'static str> {
+    let signs = ["Connection refused", "Connection reset", "handshake eof", "No route to host"];
+    let hint = "if the logs there show an expired certificate, run `kup run std/certs-renew --no-cluster`";
+    signs.iter().any(|sign| error.contains(sign)).then_some(hint)
 }
 
 /// Fails if there are problems.
@@ -111,7 +122,8 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 /// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
 pub(super) fn needed(inventory: &Inventory, name: &str, absence: Option<Absence>) -> InventoryError {
     let text = format!("node `{name}` cannot be excluded: the other nodes depend on it");
-    let advice = absence.map(|absence| absence.advice(inventory, name)).unwrap_or_default();
+    let advice = absence.map(|absence| absence.advice(inventory, name));
+    let advice = advice.or_else(|| renewal_without(inventory, &[name])).unwrap_or_default();
     of(Hinted::new(text, "`--without` only applies to workers").hint(&advice))
 }
 
@@ -156,6 +168,9 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
         .extend(absent.filter_map(|lost| Some(lost.absence?.advice(inventory, &lost.node))).take(MOST_NAMED));
     if nodes.iter().all(|lost| may_be_down(lost) && inventory.nodes[&lost.node].role() == "worker") {
         hints.push(format!("`--without {}` excludes a worker", nodes[0].node));
+    } else if nodes.iter().all(may_be_down) {
+        let down: Vec<&str> = nodes.iter().map(|lost| lost.node.as_str()).collect();
+        hints.extend(renewal_without(inventory, &down));
     }
     hints
 }

@@ -35,7 +35,7 @@ pub mod versions;
 
 pub use crate::api::each as each_object;
 pub use destination::{destinations, hosts_at};
-pub use error::{InventoryError, UnreachableNode};
+pub use error::{InventoryError, UnreachableNode, api as api_error, expiry_hint};
 pub use listing::{ClusterListing, ListedNode, guess, list};
 pub use login::needs_login;
 pub(crate) use node_identity::HostIdentity;

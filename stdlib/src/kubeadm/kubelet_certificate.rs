@@ -9,6 +9,7 @@ use runtime::certificate::read;
 
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
+use crate::health::lost;
 use crate::host::facts::{self, Query};
 use crate::scripts;
 use crate::verb::*;
@@ -44,7 +45,7 @@ pub(crate) async fn check(
     let mut findings = Findings::default();
     // A file with several users is only wrong if its best certificate is.
     let best = texts.iter().filter_map(|pem| read(pem)).max_by_key(|(user, end)| (*user == own, *end));
-    let Some((user, end)) = best else { return check_rotated(cx, kubelet, refuse).await };
+    let Some((user, end)) = best else { return check_rotated(cx, kubelet).await };
     let now = cx.ports.clock.wall();
     let day = end.strftime("%Y-%m-%d");
     let current = rotated_path(kubelet);
@@ -68,13 +69,17 @@ pub(crate) async fn check(
             "in {path}, replace the embedded certificate and key with `client-certificate: {current}` \
              and `client-key: {current}`; the kubelet rotates that file automatically"
         );
-        findings.put(refuse && has_expired, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
+        let finding = KUBELET_CERTIFICATE.on(node, text);
+        match renewal(&kubelet.facts.node).filter(|_| has_expired) {
+            Some(renewal) => findings.refuse(finding.with_hint(renewal)),
+            None => findings.put(refuse && has_expired, finding.with_hint(hint)),
+        }
     }
     Ok(findings)
 }
 
 /// Reports a kubelet that was cut off from the API server for so long that it could not rotate its certificate.
-async fn check_rotated(cx: &Context, kubelet: &mut Kubelet, refuse: bool) -> Result<Findings> {
+async fn check_rotated(cx: &Context, kubelet: &mut Kubelet) -> Result<Findings> {
     let mut findings = Findings::default();
     if kubelet.facts.node.ready {
         return Ok(findings);
@@ -89,8 +94,15 @@ async fn check_rotated(cx: &Context, kubelet: &mut Kubelet, refuse: bool) -> Res
          output as {bootstrap} on {node} with the `server:` line from that node's kubelet.conf, and run \
          `systemctl restart kubelet` there; delete that file once the node is Ready"
     );
-    findings.put(refuse, KUBELET_CERTIFICATE.on(node, text).with_hint(hint));
+    findings
+        .refuse(KUBELET_CERTIFICATE.on(node, text).with_hint(renewal(&kubelet.facts.node).unwrap_or(hint)));
     Ok(findings)
+}
+
+/// Returns the fix for a control plane node that is down. It lists no other node, because a restart there could cost the quorum.
+fn renewal(node: &Node) -> Option<String> {
+    let is_silent = node.taints.iter().any(|taint| taint.starts_with("node.kubernetes.io/unreachable="));
+    (node.control_plane && is_silent).then(|| format!("renew it over SSH: `{}`", lost::renewal(&node.ssh)))
 }
 
 /// Returns the file that the kubelet rotates.

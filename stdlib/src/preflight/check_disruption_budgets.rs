@@ -43,7 +43,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     budgets.sort_by(|a, b| a.metadata.namespace.cmp(&b.metadata.namespace));
     let is_drained =
         |node: &str| cx.inventory.is_chosen(node) && cx.inventory.excluded.iter().all(|name| name != node);
-    let outlooks = read_budgets(&cx.ports, &budgets, is_drained).await?;
+    let outlooks = read_budgets(&cx.ports, &cx.inventory, &budgets, is_drained).await?;
 
     let mut report = Report::default();
     refuse_shared(&outlooks, &mut report.findings);

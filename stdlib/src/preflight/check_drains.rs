@@ -49,6 +49,7 @@ pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await?;
     let turns = turns(cx, &DrainArgs::of(cx)?);
     cluster.expect_bypass(&turns);
+    cluster.note_logins(&cx.inventory);
     let drains = cluster.forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);
     let mut findings = Findings::default();

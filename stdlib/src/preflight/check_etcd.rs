@@ -24,7 +24,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let Some(first) = known.first() else {
         return without_hosts(cx);
     };
-    let host = Host::named(cx, first);
+    let host = Host::named(cx, known.iter().find(|node| node.ready).unwrap_or(first));
     let etcd = Etcd::on(&host).await?;
     let status = match etcd.healthy().await {
         Ok(status) => status,

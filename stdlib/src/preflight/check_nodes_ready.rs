@@ -78,8 +78,8 @@ fn advice(cx: &Context, node: &api::LiveNode) -> Option<String> {
     let name = &node.name;
     let absence = Absence::of(node.ready.as_ref(), cx.ports.clock.wall())?;
 
-    // A machine that kup has logged in to while it was NotReady is not lost.
-    Some(match cx.inventory.nodes.get(name).filter(|known| !known.ready && !known.cgroup.is_empty()) {
+    let is_up = absence.with_login(&cx.inventory, name) == Absence::KubeletOnly;
+    Some(match cx.inventory.nodes.get(name).filter(|_| is_up) {
         Some(known) => health::node::kubelet_hint(&Host::named(cx, known)),
         None => absence.advice(&cx.inventory, name),
     })

@@ -138,3 +138,75 @@ fn a_running_machine_is_not_lost() {
     cluster.enter("ssh cp3 mv /etc/kubernetes/manifests/etcd.yaml /root/", "");
     never_says(&cluster.run("plan v1.34.2").exits(4).says("etcd member cp3"), &removals);
 }
+
+fn expired(servers: usize, certificates: &str, workloads: &str) -> Kup {
+    let shape =
+        format!("version = 'v1.33.4'\ncontrol_plane = {servers}\npool = [{{ name = 'w', count = 3 }}]");
+    Kup::new().with("s.toml", format!("{shape}\nexpired = {{ {certificates} }}\n{workloads}"))
+}
+
+/// Runs a printed command, which must stay in the simulation. Returns the plan of the next upgrade.
+#[track_caller]
+fn plan_after(kup: &Kup, command: &str) -> Ran {
+    assert!(command.contains(" --sim "), "{command}");
+    kup.run(&format!("{} --yes", command.trim_start_matches("kup "))).exits(0);
+    kup.run(&format!("plan v1.34.2 --sim run:{}", run_id(kup)))
+}
+
+#[test]
+fn an_expired_kubelet_on_the_control_plane_leads_to_its_renewal() {
+    for (servers, command, code) in
+        [(1, "plan v1.34.2", 8), (3, "plan v1.34.2", 4), (3, "plan std/certs-renew", 4)]
+    {
+        let kup = expired(servers, "kubelets = ['cp1']", NO_WORKLOADS);
+        let refused = kup.run(&format!("{command} --sim s.toml")).exits(code);
+        never_says(&refused, &["--accept", "often fixes", "delete node", "rebooting"]);
+        plan_after(&kup, &printed(&refused, "kup run std/certs-renew --no-cluster")).exits(0);
+    }
+}
+
+#[test]
+fn a_renewal_continues_without_a_dead_control_plane_node() {
+    let kup = expired(3, "control_plane = ['cp1', 'cp2', 'cp3']", NO_WORKLOADS);
+    let paused = kup.run("run std/certs-renew --no-cluster --sim s.toml --yes --fault F56@cp3").exits(3);
+    never_says(&paused, &["kup rollback"]);
+    let again = format!("plan std/certs-renew --no-cluster --ssh cp3,cp2,cp1 --sim run:{}", run_id(&kup));
+    for line in ["resume --without cp3 --yes", &again, &format!("{again} --without cp3")] {
+        never_says(&kup.run(line).says("list only the nodes that are up").says("cp1,cp2"), &["node-replace"]);
+    }
+
+    let next = paused.stderr.lines().find_map(|line| line.strip_prefix("next: kup run ")).unwrap();
+    plan_after(&kup, &format!("run {next}")).exits(8).says("cannot reach cp3");
+}
+
+#[test]
+fn a_rollback_names_the_certificates_that_it_keeps() {
+    for (dead, has_renewed) in [("cp3", true), ("cp1", false)] {
+        let kup = expired(3, "control_plane = ['cp1', 'cp2', 'cp3']", NO_WORKLOADS);
+        kup.run(&format!("run std/certs-renew --no-cluster --sim s.toml --yes --fault F56@{dead}")).exits(3);
+        let ran = kup.run("rollback --yes").exits(0);
+        let screen = format!("{}{}", ran.stdout, ran.stderr);
+        assert_eq!(
+            screen.contains("not rolled back: any certificates renewed on cp1, cp2"),
+            has_renewed,
+            "{screen}"
+        );
+    }
+}
+
+#[test]
+fn an_expired_kubelet_on_a_worker_has_one_diagnosis() {
+    let kup = expired(1, "control_plane = ['cp1'], kubelets = ['w1']", DATABASE);
+    let plan = plan_after(&kup, "run std/certs-renew --no-cluster --sim s.toml").exits(4);
+    never_says(&plan.says("--client-name system:node:w1"), &["often fixes", "delete node", "rebooting"]);
+
+    kup.run("runs repair w1").exits(0);
+    kup.run(&format!("plan v1.34.2 --sim run:{}", run_id(&kup))).exits(0);
+}
+
+#[test]
+fn renewing_valid_certificates_next_to_a_dead_node_is_still_unsafe() {
+    let cluster = Cluster::broken(3, 1, NO_WORKLOADS, "cp3", "poweroff");
+    let ran = cluster.run("run std/certs-renew --no-cluster --ssh cp1,cp2 --set left=320d --yes");
+    ran.exits(6).says("violated a safety rule");
+}

@@ -277,7 +277,13 @@ impl Replay<'_> {
         if earlier.is_empty() {
             // Repeat the planning too, because it took simulated time. The plan has already accepted the lost nodes.
             let looking = read_only(self.ports.clone());
-            let hosts = self.simulation.hosts();
+            let mut hosts = self.simulation.hosts();
+            if self.simulation.no_cluster {
+                hosts.retain(|host| {
+                    stored.inventory.nodes.contains_key(&host.name)
+                        || stored.inventory.excluded.contains(&host.name)
+                });
+            }
             let had_logins = stored.inventory.nodes.values().any(|node| !node.cgroup.is_empty());
             let needs_login = |_: &_| had_logins;
             let read =

@@ -19,6 +19,7 @@ mod repeats;
 mod rollback;
 pub mod snapshots;
 mod steps;
+pub(super) mod symptoms;
 
 use self::repeats::Reported;
 use super::planning::Planned;

@@ -23,6 +23,7 @@ use crate::world::{Shared, World, lock};
 pub(crate) async fn watch_nodes(shared: Shared) {
     show_added_flags(&mut lock(&shared));
     super::network::begin(&mut lock(&shared));
+    node_status::show_expired(&shared, &mut lock(&shared));
     let mut changes = lock(&shared).watch_nodes();
     let mut seen = lock(&shared).static_pods.clone();
     let mut accesses = 0;

@@ -29,6 +29,17 @@ pub(crate) fn begin(world: &mut World) {
     }
 }
 
+/// Shows the nodes with an expired kubelet certificate as NotReady, because they went silent before the simulation began.
+pub(super) fn show_expired(shared: &Shared, world: &mut World) {
+    let now = world.now();
+    for name in world.shape.expired.clone().map(|expired| expired.kubelets).unwrap_or_default() {
+        let Some(node) = world.nodes.get_mut(&name).filter(|node| !reports(node)) else { continue };
+        let heartbeat = Heartbeat::of(node, now, Some(now));
+        node.heartbeat = Some(heartbeat.clone());
+        report(shared, world, name, heartbeat);
+    }
+}
+
 /// Adds a new kubelet. It counts as silent until its first report.
 pub(crate) fn register(world: &mut World, name: &str) {
     let now = world.now();
