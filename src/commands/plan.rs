@@ -1,8 +1,8 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
-use operations::advice::upgrade::first_stop;
 use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
+use operations::plan::other_upgrades::first_stop;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::untrusted::refuse_own_commands;

@@ -6,12 +6,12 @@ use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
 use engine::problem::{Accepted, accepting};
-use operations::advice::before_run::{WayOut, accepted_names, way_out, with_values};
-use operations::advice::upgrade::around_skew;
+use operations::advice::before_run::{WayOut, accepted_names, way_out};
 use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::plan::checks::drains::order_line;
 use operations::plan::names::step_name;
+use operations::plan::other_upgrades::around_skew;
 use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
@@ -167,7 +167,7 @@ impl<'a> Findings<'a> {
             );
         }
 
-        let line = self.changed_command(command, &with_values(self.args.clone(), &set));
+        let line = self.changed_command(command, &self.args.clone().with_values(&set));
         if accept.is_empty() {
             return console.next(&line);
         }

@@ -74,14 +74,6 @@ pub(super) fn new_values(advice: &Advice, plan: &Plan, args: Option<&RunOptions>
     values
 }
 
-/// Returns the options of a run with other values.
-pub fn with_values(mut args: RunOptions, set: &Values) -> RunOptions {
-    for (name, value) in set {
-        args.set_value(name, value);
-    }
-    args
-}
-
 /// Names the findings that a command accepts, or counts them.
 pub fn accepted_names(findings: &[String]) -> String {
     if findings.len() > MOST_NAMED { format!("all {}", findings.len()) } else { findings.join(" and ") }

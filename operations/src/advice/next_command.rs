@@ -10,7 +10,7 @@ use engine::scheduler::{Mode, StepState};
 use stdlib::finding::NODE_TEST;
 use stdlib::name_to_accept;
 
-use super::before_run::{new_values, with_values};
+use super::before_run::new_values;
 use super::remaining::{deleted_nodes, for_left_out_nodes, only_for};
 use super::{addons, release};
 use crate::record::later_runs::LaterRuns;
@@ -301,7 +301,7 @@ fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
             Some(Proposal::new(resume, "continue with new settings"))
         }
         Some(Err(_)) | None => {
-            Some(Proposal::new_run(with_values(options?, &set), "start over with new settings"))
+            Some(Proposal::new_run(options?.with_values(&set), "start over with new settings"))
         }
     }
 }

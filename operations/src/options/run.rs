@@ -77,6 +77,14 @@ impl RunOptions {
         self.set.push(format!("{name}={value}"));
     }
 
+    /// Returns these options with other parameter values.
+    pub fn with_values(mut self, set: &engine::problem::Values) -> RunOptions {
+        for (name, value) in set {
+            self.set_value(name, value);
+        }
+        self
+    }
+
     /// Returns the command that does something with the same playbook, cluster and options.
     pub fn command(&self, verb: &str, global: &GlobalOptions) -> String {
         global.complete(&self.words(verb))

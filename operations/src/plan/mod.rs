@@ -12,6 +12,7 @@ pub mod laws;
 pub(crate) mod logins;
 pub mod names;
 pub mod offers;
+pub mod other_upgrades;
 pub(crate) mod own_commands;
 pub mod params;
 pub mod planning;

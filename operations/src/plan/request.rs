@@ -9,7 +9,7 @@ use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::port::Ports;
 
-use crate::advice::upgrade;
+use super::other_upgrades;
 use crate::environment::{Environment, sudo};
 use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
@@ -113,7 +113,7 @@ impl RunRequest {
         let mut planned = planning::plan(ports, request).await?;
         let Planned { blockers, fails_now, risks, .. } = &mut planned;
         for (_, failure) in blockers.iter_mut().chain(fails_now).chain(risks) {
-            failure.hint = upgrade::with_settings(&failure.hint, &self.args);
+            failure.hint = other_upgrades::with_settings(&failure.hint, &self.args);
             self.options.complete_failure(failure);
         }
         Ok(planned)

@@ -8,9 +8,9 @@ pub use super::reasons::{Reason, Topic};
 
 use super::checks::{self, losses};
 use super::names::step_name;
+use super::other_upgrades;
 use super::planning::Planned;
 use super::windows::{self, Overrun};
-use crate::advice::upgrade;
 use crate::options::RunOptions;
 use crate::record::summary::RunSummary;
 
@@ -44,11 +44,11 @@ impl Verdict {
 
     /// Adds the warnings about the user's options, and keeps these options in each proposed upgrade.
     pub fn with_options(mut self, args: &RunOptions, planned: &Planned) -> Verdict {
-        if let Some(warning) = upgrade::early_kubelets(planned, args) {
+        if let Some(warning) = other_upgrades::early_kubelets(planned, args) {
             self.warnings.insert(0, warning);
             self.warnings.sort_by_key(|warning| warning.topic);
         }
-        self.map_advice(|advice| upgrade::with_settings(advice, args))
+        self.map_advice(|advice| other_upgrades::with_settings(advice, args))
     }
 
     /// Returns the verdict of a run that only checks.

@@ -8,7 +8,6 @@ use engine::claim::Name;
 use engine::law::Law;
 use engine::problem::{Advice, Remedy};
 
-use super::before_run::with_values;
 use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::plan::planning::Planned;
@@ -49,7 +48,7 @@ fn options_for(remedy: &Remedy, args: &RunOptions) -> Option<RunOptions> {
             if !args.set.contains(&format!("{TARGET}={}", set.get(TARGET)?)) {
                 other.only.clear();
             }
-            Some(with_values(other, set))
+            Some(other.with_values(set))
         }
         _ => None,
     }
