@@ -92,7 +92,7 @@ async fn remaining_work(cx: &Context, host: &Host, node: &Node) -> Vec<String> {
         Ok(None) => {}
         Ok(Some((names, command))) => {
             warnings.push(format!(
-                "kup did not check the certificates on {names}; include them with `{command}`"
+                "kup did not check the certificates on {names}; if they are running, include them with `{command}`"
             ));
         }
         Err(failure) => {
