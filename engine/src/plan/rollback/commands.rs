@@ -138,14 +138,12 @@ fn class(words: &[String]) -> Class {
     }
 }
 
-/// Released playbooks rely on names such as `restart-app.sh`. A longer name may describe other work too.
+/// Released playbooks rely on names such as `restart-my-app.sh`. A name that negates the restart, or adds other work, is unclear.
 fn is_restart_script(name: &str) -> bool {
-    let stem = name.split('.').next().unwrap_or(name);
-    match stem.split(['-', '_']).collect::<Vec<&str>>().as_slice() {
-        ["no" | "pre" | "post" | "skip", _] => false,
-        ["restart" | "reload"] | ["restart" | "reload", _] | [_, "restart" | "reload"] => true,
-        _ => false,
-    }
+    let unclear = ["no", "not", "without", "skip", "pre", "post", "before", "after", "and", "then"];
+    let words: Vec<&str> = name.split(['-', '_', '.']).collect();
+    (words.contains(&"restart") || words.contains(&"reload"))
+        && !words.iter().any(|word| unclear.contains(word))
 }
 
 fn has_argument(line: &str, wanted: &[&str]) -> bool {
@@ -264,6 +262,7 @@ mod tests {
             "kill -HUP $(cat /run/app.pid)",
             "ssh lb 'sudo systemctl reload haproxy'",
             "/opt/restart-app.sh > /var/log/restart",
+            "restart-my-app.sh",
         ] {
             assert!(reloads(Some(line)), "{line}");
         }
@@ -273,6 +272,7 @@ mod tests {
             "nginx -t",
             "docker run --restart=always a",
             "purge-cache-no-restart.sh",
+            "wipe-and-restart.sh",
             "systemctl stop old && systemctl start new",
             "sh -c 'echo a >> /etc/a && systemctl restart app'",
             "migrate # then restart",
