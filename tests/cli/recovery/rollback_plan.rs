@@ -123,3 +123,24 @@ fn past_the_point_of_no_return_the_handler_rolls_back_the_failed_workers() {
         assert_eq!(ends.count(), nodes, "{set}");
     }
 }
+
+#[test]
+fn the_rest_of_the_batch_finishes_before_the_handler_rolls_back_a_worker() {
+    let text = r#"playbook "P"
+        stage a { run command "migrate" on=local }
+        stage b {
+          each node in workers batch=2 {
+            drain
+            write file "/etc/a" text="a"
+            if node == first(workers) { read command "false" { retry 0 } }
+            read command "sleep 200" { timeout 10m }
+            uncordon
+          }
+        }
+        on failure { rollback }"#;
+    let kup = Kup::new().with("p.kup", text);
+    let paused = kup.run("run p.kup --sim 1+4@v1.36.8 --yes").exits(3);
+    let shown = format!("{}{}", paused.stdout, paused.stderr);
+    assert!(shown.contains("kup rolled back only w1") && shown.contains("w2 done uncordon"), "{shown}");
+    assert!(!shown.contains("cordoned by this run"), "{shown}");
+}

@@ -23,11 +23,12 @@ pub(super) struct Finishing {
 }
 
 impl Scheduler {
-    /// Stops the run when its open lanes have ended. A rollback and an abort do not wait for them.
+    /// Stops the run when its open lanes have ended. An abort and a rollback of the whole run do not wait for them.
     pub(super) fn stop_after_lanes(&mut self, cause: StopCause, by: String, then: AfterStop) {
         let stop = Stop { cause, by, why: String::new() };
         let mut lanes = self.opened_lanes_with_drain();
-        if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
+        let pauses = matches!(then, AfterStop::Pause(_)) || self.is_worker_rollback(&then);
+        if !pauses || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
             return self.stop_for(stop, then);
         }
 

@@ -159,9 +159,13 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether `on failure` asks for a rollback that only single workers can still have.
     fn rolls_back_workers(&self) -> bool {
-        matches!(self.run.after_stop, AfterStop::Rollback { is_automatic: true, .. })
+        self.is_worker_rollback(&self.run.after_stop)
+    }
+
+    /// Returns whether `on failure` asks for a rollback that only single workers can still have.
+    pub(super) fn is_worker_rollback(&self, then: &AfterStop) -> bool {
+        matches!(then, AfterStop::Rollback { is_automatic: true, .. })
             && self.inventory.is_some()
             && self.point_of_no_return().is_some()
     }

@@ -218,7 +218,9 @@ impl Scheduler {
     pub(super) fn stop_for(&mut self, stop: Stop, then: AfterStop) {
         let action = then.action();
         // A failure stays the reason of the pause, also if a law ends the work on the other nodes.
-        if self.run.finishing.take().is_none() || action != StopAction::Pause {
+        let was_pausing =
+            self.run.finishing.take().is_some() && matches!(self.run.after_stop, AfterStop::Pause(_));
+        if !was_pausing || action != StopAction::Pause {
             self.run.after_stop = then;
         }
 
