@@ -366,8 +366,8 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
     );
     // A node that is left out keeps its version, and the version skew policy takes it into account.
     kup.run("run std/kubeadm-hops --sim 1+2@v1.31.4 --yes --without w2 --set target=v1.35.1")
-        .exits(3)
-        .prints("kubelet on w2 is v1.31.4: too old for v1.35.1");
+        .exits(4)
+        .says("kubelet v1.31.4 on w2 is too old for v1.35.1");
     let ran = kup.run("run std/kubeadm-hops --sim 1+2@v1.34.2 --yes --json --set target=v1.34.2").exits(0);
     assert_eq!(changes(&ran), [""; 0], "a second run has nothing to do");
     kup.run("plan std/kubeadm-hops --sim 1+2@v1.34.2 --set target=v1.33.4").exits(4).says("is a downgrade");
