@@ -60,6 +60,9 @@ pub struct UnfinishedChange {
     /// The restarts and handlers in its lane that have started since, by [`crate::plan::Plan::restart_name`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts: Vec<String>,
+    /// The files, directories and patterns in its backup on a node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }
 
 impl UnfinishedChange {
@@ -74,9 +77,10 @@ const ADOPTED: &str = "adopted_changes";
 /// Adds the changes that a step adopts to its undo state, so that the journal keeps them.
 pub fn with_adopted(own: Value, adopted: Vec<UnfinishedChange>) -> Value {
     let mut changes = Vec::new();
-    for UnfinishedChange { run, position, key, undo_state, restarts } in adopted {
+    for UnfinishedChange { run, position, key, undo_state, restarts, paths } in adopted {
         let mut fields = vec![Value::Word(run), Value::Number(position.into()), Value::Word(key)];
         fields.push(Value::List(restarts.into_iter().map(Value::Word).collect()));
+        fields.push(Value::List(paths.into_iter().map(Value::Word).collect()));
         fields.extend(undo_state);
         changes.push(Value::List(fields));
     }
@@ -93,7 +97,7 @@ pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
     for change in changes {
         if let Value::List(fields) = change
             && let [Value::Word(run), Value::Number(position), Value::Word(key), rest @ ..] = &fields[..]
-            && let [Value::List(restarts), rest @ ..] = rest
+            && let [Value::List(restarts), Value::List(paths), rest @ ..] = rest
         {
             adopted.push(UnfinishedChange {
                 run: run.clone(),
@@ -101,6 +105,7 @@ pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
                 key: key.clone(),
                 undo_state: rest.first().cloned(),
                 restarts: restarts.iter().map(ToString::to_string).collect(),
+                paths: paths.iter().map(ToString::to_string).collect(),
             });
         }
     }

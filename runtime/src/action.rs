@@ -18,6 +18,7 @@ use crate::preview::Preview;
 use crate::session::Session;
 use crate::soak::Soaker;
 pub use engine::check::Check;
+use engine::check::UnfinishedChange;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId};
@@ -282,6 +283,30 @@ pub trait PendingChanges: Send + Sync {
 
     /// Removes the record, if it exists.
     async fn remove(&self, change: PendingChange<'_>) -> Result<(), Failure>;
+
+    /// Returns the names of all records on a host.
+    async fn list(&self, session: &Session, host: &Node) -> Result<Vec<String>, Failure>;
+
+    /// Restores the files that a step of any verb has backed up. The context has that step's run ID and key.
+    async fn restore(&self, cx: &Context, undo_state: &Value) -> Result<(), Failure>;
+}
+
+/// Parses the record of a pending change. For one of kup 0.7.0, it assumes that the step has kept its key.
+pub fn parse_record(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> {
+    let old = || UnfinishedChange {
+        run: text.into(),
+        position: id.0,
+        key: key.into(),
+        undo_state: None,
+        restarts: Vec::new(),
+        paths: Vec::new(),
+    };
+    let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
+    for entry in &mut entries {
+        // The ID becomes part of a path.
+        entry.run.retain(|c| c.is_ascii_alphanumeric() || c == '-');
+    }
+    entries
 }
 
 /// Notifies other people of the work of a step before it starts.

@@ -85,7 +85,7 @@ pub fn actions() -> Actions {
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
         .with_quarantine(Arc::new(node::drain::left_out::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
-        .with_pending_changes(Arc::new(leftovers::pending_changes::Records))
+        .with_pending_changes(Arc::new(commands::pending_changes::Records))
         .with_applications(applications::new)
         .with_node_tests(node_test::new, Arc::new(soak::CanarySoaker))
         .with_usual_logs(health::usual_logs::find)

@@ -174,7 +174,10 @@ fn a_rollback_undoes_the_edits_of_all_stages_before_an_adopted_one() {
         let stages = format!("{first}\n{}", restart_after(&late.replace("VALUE", "two"), FAILS));
         let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
         second.kup.run("rollback --yes").exits(0);
-        assert_eq!(changes(&next_run(second, &first, 0)), [""; 0], "{late}");
+
+        // The first file stays pending until the restart, but nothing tracks the first label.
+        let is_undone = !changes(&next_run(second, &first, 0)).is_empty();
+        assert_eq!(is_undone, early == file, "{late}");
     }
 }
 
@@ -215,6 +218,85 @@ fn an_adopted_change_is_not_undone_with_a_result_from_after_it() {
                    run command "touch /etc/a" unless="test -e /etc/a" { undo { run command "echo ${old}" } }"#;
     let second = next_run(abort(run(&on_w1(&format!("{steps}; {FAILS}")), "", 3)), &on_w1(steps), 0);
     second.kup.run("rollback --yes").prints("does not know the state before it");
+}
+
+const ORIGINAL: &str = r#"write file "/etc/app.conf" text="old\n""#;
+const BAD_FILE: &str = r#"write file "/etc/app.conf" text="bad\n""#;
+const BAD_LINE: &str = r#"ensure line "/etc/app.conf" "bad""#;
+const BAD_COMMAND: &str = r#"run command "echo bad > /etc/app.conf" keeps="/etc/*.conf""#;
+
+/// Returns a stage whose check fails if the last edit has changed w1.
+fn canary(edits: &str) -> String {
+    on_w1(&format!("drain; {edits}; when edit.changed {{ {FAILS} }}; uncordon"))
+}
+
+fn plan_after(last: Run, stages: &str, exit: i32) -> (Run, String) {
+    let id = last.kup.run("status --json").json().remove(0)["run"].as_str().unwrap().to_string();
+    let kup = last.kup.with("p.kup", format!("playbook \"p\"\n{stages}"));
+    let text = kup.run(&format!("plan p.kup --sim run:{id} --json")).exits(exit).stdout.clone();
+    (Run { kup, events: last.events }, text)
+}
+
+#[test]
+fn any_step_for_the_same_path_repeats_the_failed_check() {
+    let kept = r#"ensure line "/etc/app.conf" "old""#;
+    for (wrong, corrected) in [
+        (format!("let first = {kept}; when first.changed {{ {FAILS} }}; let edit = {BAD_LINE}"), kept),
+        (format!("let edit = {BAD_COMMAND}"), BAD_LINE),
+    ] {
+        let aborted = abort(next_run(run(&on_w1(ORIGINAL), "", 0), &canary(&wrong), 3));
+        let second = next_run(aborted, &canary(&format!("let edit = {corrected}")), 3);
+        assert!(!changes(&second).contains(&"workers/w1/uncordon"), "{wrong}");
+    }
+}
+
+#[test]
+fn the_rollback_of_a_corrected_playbook_restores_the_original_file() {
+    let apply = |check: &str| {
+        on_w1(&format!(r#"restart service "app"; {check}"#)).replace("stage workers", "stage apply")
+    };
+    for (wrong, corrected) in [(BAD_LINE, BAD_FILE), (BAD_FILE, BAD_COMMAND), (BAD_COMMAND, BAD_COMMAND)] {
+        let aborted =
+            abort(next_run(run(&on_w1(ORIGINAL), "", 0), &(on_w1(wrong) + apply(FAILS).as_str()), 3));
+        let second = next_run(aborted, &(on_w1(&corrected.replace("bad", "good")) + apply("").as_str()), 0);
+        second.kup.run("rollback --yes").exits(0);
+        assert_eq!(changes(&next_run(second, &on_w1(ORIGINAL), 0)), [""; 0], "{wrong}");
+    }
+}
+
+#[test]
+fn a_change_that_no_step_adopts_is_named_and_keeps_its_node_cordoned() {
+    let other = BAD_FILE.replace("app.conf", "app.conf.local");
+    let aborted = abort(next_run(run(&on_w1(ORIGINAL), "", 0), &canary(&format!("let edit = {other}")), 3));
+    let corrected = canary(&format!("let edit = {ORIGINAL}"));
+    let blocked = operations::Exit::Blocked as i32;
+
+    let (aborted, text) = plan_after(aborted, &corrected, blocked);
+    assert!(text.contains("would uncordon it without `read command"), "{text}");
+
+    // An unrelated playbook only warns.
+    let (aborted, text) = plan_after(aborted, &on_w1(FILE), 0);
+    assert!(text.contains("change to /etc/app.conf.local") && text.contains("kup rollback "), "{text}");
+
+    // The cordon alone is enough, because older versions left no record.
+    let repaired = next_run(aborted, &on_w1(r#"run command "rm /etc/app.conf.local""#), 0);
+    let (repaired, text) = plan_after(repaired, &corrected, blocked);
+    assert!(!text.contains("pending change"), "{text}");
+
+    let uncordoned = next_run(repaired, &on_w1("uncordon"), 0);
+    assert_eq!(changes(&next_run(uncordoned, &corrected, 0)), [""; 0]);
+}
+
+#[test]
+fn a_rollback_explains_the_cordon_of_the_aborted_run() {
+    let stages = canary(&format!("let edit = {FILE}"));
+    let second = next_run(abort(run(&stages, "", 3)), &stages, 3);
+    let rollback = second.kup.run("rollback --yes");
+    let text = format!("{}{}", rollback.stdout, rollback.stderr);
+    assert!(
+        text.contains("w1: cordoned, as it was before this run") && text.contains("std/release"),
+        "{text}"
+    );
 }
 
 struct Playbook(String);

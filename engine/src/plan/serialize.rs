@@ -124,10 +124,15 @@ impl Plan {
 
         let are_hooks_valid =
             self.hooks.iter().all(|hook| hook.scope.iter().all(has_scope) && can_run(&hook.steps));
-        let are_triggers_valid = self
-            .triggers
-            .iter()
-            .all(|trigger| has_step(&trigger.source) && trigger.dependents.iter().all(has_step));
+        let are_triggers_valid = self.triggers.iter().all(|trigger| {
+            has_step(&trigger.source)
+                && trigger
+                    .dependents
+                    .iter()
+                    .chain(&trigger.checks)
+                    .chain(&trigger.later_restarts)
+                    .all(has_step)
+        });
         are_vertices_valid && are_steps_valid && are_scopes_valid && are_hooks_valid && are_triggers_valid
     }
 }

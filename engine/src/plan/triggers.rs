@@ -1,10 +1,12 @@
 //! The changes that stay pending until their lane has succeeded, and the steps that they trigger through `NAME.changed`.
 
 use dsl::program::{Expr, ExprKind, Read, Role};
+use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::undo::saved_paths;
 use super::{Plan, Step, StepId, Undo};
+use crate::check::UnfinishedChange;
 use crate::hash::Sha256;
 
 /// A step whose change is pending until its lane, and those of the steps that depend on it, have succeeded.
@@ -19,9 +21,63 @@ pub struct Trigger {
     /// The read-only steps that depend on the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<StepId>,
+    /// The restarts in later stages that apply the change, if its own lane has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub later_restarts: Vec<StepId>,
+}
+
+impl Trigger {
+    /// Returns the name of the change's record.
+    pub fn record(&self) -> String {
+        short_hash(&self.name)
+    }
+}
+
+impl Step {
+    /// Returns the files, directories and patterns that the step's undo restores on its node.
+    pub fn restored_paths(&self) -> Vec<&str> {
+        if self.node.is_none() {
+            return Vec::new();
+        }
+        if let Some(Value::List(kept)) = self.arg(Role::KeptFiles) {
+            return kept.iter().filter_map(|path| path.as_text()).collect();
+        }
+        Vec::from_iter(self.written_file().filter(|_| self.undo == Undo::Itself))
+    }
 }
 
 impl Plan {
+    /// Returns the changes to a node that the run can reach.
+    pub fn triggers_on(&self, node: &str) -> Vec<&Trigger> {
+        let is_reachable = |trigger: &&Trigger| {
+            let step = self.step(trigger.source);
+            step.node.as_deref() == Some(node)
+                && self.whens(step.scope).all(|(_, branch)| branch.known() != Some(false))
+        };
+        self.triggers.iter().filter(is_reachable).collect()
+    }
+
+    /// Returns the step that adopts a record by path, because the playbook no longer has the step that wrote it.
+    pub fn adopter(&self, node: &str, record: &[UnfinishedChange]) -> Option<StepId> {
+        let paths: Vec<&String> = record.iter().flat_map(|change| &change.paths).collect();
+        let mut candidates = self.triggers_on(node);
+        candidates.retain(|trigger| {
+            let step = self.step(trigger.source);
+            let overlaps = |own: &str| paths.iter().any(|path| includes(own, path) || includes(path, own));
+            // A rollback must not run the `undo` block of a command that no run has executed.
+            let may_undo_too_much = step.has_guard() && step.undo.steps().len() > 1;
+            !may_undo_too_much && step.restored_paths().into_iter().any(overlaps)
+        });
+
+        // Prefer a step that always runs, and that triggers the checks and the restart.
+        let best = candidates.into_iter().min_by_key(|trigger| {
+            let scope = self.step(trigger.source).scope;
+            let is_conditional = self.whens(scope).any(|(_, branch)| branch.known().is_none());
+            (is_conditional, trigger.checks.is_empty(), trigger.dependents.is_empty())
+        });
+        Some(best?.source)
+    }
+
     /// Returns the changes in the lane of a restart or handler that it applies, and that can be pending.
     pub fn applied_triggers(&self, restart: StepId) -> Vec<StepId> {
         let changes = &self.step(restart).undo_after;
@@ -33,9 +89,7 @@ impl Plan {
 
     /// Identifies a restart across runs, without revealing its command.
     pub fn restart_name(&self, restart: StepId) -> String {
-        let mut hash = Sha256::default();
-        hash.update(self.step(restart).text.as_bytes());
-        format!("{:.12}", hash.hex())
+        short_hash(&self.step(restart).text)
     }
 
     /// Returns a step, and those in any stage that share a file or a field with it, directly or through each other.
@@ -99,4 +153,20 @@ fn restores_by_itself(step: &Step) -> bool {
         return step.arg(Role::KeptFiles).is_some() && steps.iter().all(|undo| undo.later.is_empty());
     }
     step.undo == Undo::Itself
+}
+
+/// Returns whether a file, directory or pattern includes a path. Only the literal start and end of a pattern are compared.
+fn includes(outer: &str, path: &str) -> bool {
+    if let Some((start, rest)) = outer.split_once(['*', '?', '[']) {
+        return path.starts_with(start)
+            && path.ends_with(rest.rsplit(['*', '?', ']']).next().unwrap_or(rest));
+    }
+    path.strip_prefix(outer.trim_end_matches('/'))
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn short_hash(text: &str) -> String {
+    let mut hash = Sha256::default();
+    hash.update(text.as_bytes());
+    format!("{:.12}", hash.hex())
 }

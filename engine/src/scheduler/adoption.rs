@@ -39,6 +39,7 @@ impl Scheduler {
     pub fn settled_at(&self, source: StepId) -> Option<u64> {
         let trigger = self.plan.trigger(source)?;
         let steps = [&source].into_iter().chain(&trigger.dependents).chain(&trigger.checks);
+        let steps = steps.chain(&trigger.later_restarts);
         for id in steps.clone().rev() {
             let lane = self.state.scope(self.settling_scope(*id));
             if !lane.closed || lane.failed || lane.left_out {
@@ -169,7 +170,9 @@ impl Scheduler {
             (*id > source && step.kind == Kind::Restart) || step.undo_after.contains(&source)
         };
         let restarts = self.plan.steps_beside(source).filter(is_later_restart);
-        let dependents = self.plan.trigger(source)?.dependents.iter().copied();
+        let trigger = self.plan.trigger(source)?;
+        let restarts = restarts.chain(trigger.later_restarts.iter().copied());
+        let dependents = trigger.dependents.iter().copied();
         let commands =
             dependents.filter(|id| matches!(self.plan.step(*id).kind, Kind::Restart | Kind::Command));
         restarts

@@ -104,12 +104,16 @@ impl Execution<'_> {
             }
             Ok(outcome) => {
                 // A run that is over reports what it has left behind, and a rollback also the nodes that are still broken.
-                let leftovers = match outcome {
+                let mut leftovers = match outcome {
                     Outcome::Done | Outcome::Compensated => {
                         stdlib::leftovers::remaining(self.saved.plan(), &self.session).await
                     }
                     Outcome::Paused | Outcome::Failed => Vec::new(),
                 };
+                if outcome == Outcome::Compensated && leftovers.is_empty() {
+                    leftovers =
+                        stdlib::leftovers::earlier_cordons(&self.saved.stored.inventory, &self.session).await;
+                }
                 let mut broken_nodes = Vec::new();
                 if outcome == Outcome::Compensated {
                     broken_nodes =

@@ -1,7 +1,8 @@
 //! A run can end between an edit and its restart or check, and the next run would find nothing to edit. So the cluster records
 //! such a change before it starts, and until its lane has succeeded. A later run adopts it, together with its undo.
 //!
-//! A record is a JSON list with one entry for each unfinished run. kup 0.7.0 wrote only the ID of the first run.
+//! A record is a JSON list with one entry for each unfinished run. kup 0.7.0 wrote only the ID of the first run. Each step writes
+//! a separate record, so parallel steps cannot collide. If a playbook no longer has that step, another one for the same path adopts it.
 
 use std::sync::Arc;
 
@@ -9,14 +10,14 @@ use dsl::program::Effect;
 use dsl::value::Value;
 use engine::check::{self, UnfinishedChange};
 use engine::event::Event;
-use engine::plan::{Plan, StepId, Undo};
+use engine::plan::{Plan, StepId, Trigger, Undo};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
 use tokio::task::JoinSet;
 
 use super::executor::Executor;
 use super::within;
-use crate::action::{Check, PendingChange, PendingChanges};
+use crate::action::{Check, PendingChange, PendingChanges, parse_record};
 use crate::failed_read::{OrLog, retried};
 use crate::step_warnings::warn_in_step;
 
@@ -24,9 +25,12 @@ use crate::step_warnings::warn_in_step;
 const MAX_STATE_IN_LEASE: usize = 4096;
 
 impl Executor {
-    /// Returns the record for a step, if its change can be pending.
-    fn pending_change(&self, id: StepId) -> Option<(&dyn PendingChanges, PendingChange<'_>)> {
-        let name = &self.plan.trigger(id)?.name;
+    /// Locates a record that a step uses.
+    fn pending_change<'a>(
+        &'a self,
+        id: StepId,
+        name: &'a str,
+    ) -> Option<(&'a dyn PendingChanges, PendingChange<'a>)> {
         let step = self.plan.step(id);
         let host = match &step.node {
             Some(node) if step.effect != Effect::ChangesCluster => Some(&**self.nodes.get(node)?),
@@ -35,21 +39,61 @@ impl Executor {
         Some((self.actions.pending_changes.as_deref()?, PendingChange { session: &self.session, host, name }))
     }
 
-    /// Reads the entries of a step's record. The scheduler does not retry a user's command, so the read has its own retries.
+    /// Returns the names of a step's own record, and of those that it adopts by path.
+    async fn record_names(&self, id: StepId) -> Result<Vec<String>, Failure> {
+        let Some(own) = self.plan.trigger(id).map(Trigger::record) else { return Ok(Vec::new()) };
+        let mut names = vec![own.clone()];
+        let Some((records, PendingChange { session, host: Some(host), .. })) = self.pending_change(id, &own)
+        else {
+            return Ok(names);
+        };
+        if self.plan.step(id).restored_paths().is_empty() {
+            return Ok(names);
+        }
+
+        let list = || async move { records.list(session, host).await };
+        let found = Box::pin(retried(&session.ports, list)).await?;
+        let known: Vec<String> = self.plan.triggers_on(&host.name).into_iter().map(Trigger::record).collect();
+        for name in found {
+            if name != own && !known.contains(&name) {
+                let entries = self.read_record(id, &name).await?;
+                if self.plan.adopter(&host.name, &entries) == Some(id) {
+                    names.push(name);
+                }
+            }
+        }
+        Ok(names)
+    }
+
+    /// Reads the entries of all these records.
     pub(super) async fn read_pending(&self, id: StepId) -> Result<Vec<UnfinishedChange>, Failure> {
-        let Some((records, change)) = self.pending_change(id) else { return Ok(Vec::new()) };
+        let mut entries = Vec::new();
+        for name in self.record_names(id).await? {
+            entries.extend(self.read_record(id, &name).await?);
+        }
+        Ok(entries)
+    }
+
+    /// The scheduler does not retry a user's command, so the read has its own retries.
+    async fn read_record(&self, id: StepId, name: &str) -> Result<Vec<UnfinishedChange>, Failure> {
+        let Some((records, change)) = self.pending_change(id, name) else { return Ok(Vec::new()) };
         let read = || async move { records.read(change).await };
         let Some(text) = Box::pin(retried(&self.session.ports, read)).await? else { return Ok(Vec::new()) };
 
-        let mut entries = parse(&text, id, &self.plan.step(id).key);
+        let mut entries = parse_record(&text, id, &self.plan.step(id).key);
         if change.host.is_none() {
             limit_for_lease(&mut entries);
         }
         Ok(entries)
     }
 
-    async fn write_pending(&self, id: StepId, mut entries: Vec<UnfinishedChange>) -> Result<(), Failure> {
-        let Some((records, change)) = self.pending_change(id) else { return Ok(()) };
+    async fn write_record(
+        &self,
+        id: StepId,
+        name: &str,
+        mut entries: Vec<UnfinishedChange>,
+    ) -> Result<(), Failure> {
+        let Some((records, change)) = self.pending_change(id, name) else { return Ok(()) };
         if entries.is_empty() {
             return records.remove(change).await;
         }
@@ -105,6 +149,7 @@ impl Executor {
             key: key.into(),
             undo_state: Some(masked_state),
             restarts: Vec::new(),
+            paths: self.plan.step(id).restored_paths().into_iter().map(str::to_string).collect(),
         };
         if let Err(failure) = Box::pin(self.add_pending(id, own)).await {
             let cause = failure.message;
@@ -116,45 +161,48 @@ impl Executor {
     async fn record_restart(&self, id: StepId) {
         for source in self.plan.applied_triggers(id) {
             let name = self.plan.restart_name(id);
-            let Some(mut entries) = self.read_pending(source).await.or_log() else { continue };
-            if let Some(newest) = entries.last_mut()
-                && !newest.restarts.contains(&name)
-            {
-                newest.restarts.push(name);
-                self.write_pending(source, entries).await.or_log();
+            for record in self.record_names(source).await.or_log().unwrap_or_default() {
+                let Some(mut entries) = self.read_record(source, &record).await.or_log() else { continue };
+                if let Some(newest) = entries.last_mut()
+                    && !newest.restarts.contains(&name)
+                {
+                    newest.restarts.push(name.clone());
+                    self.write_record(source, &record, entries).await.or_log();
+                }
             }
         }
     }
 
     async fn add_pending(&self, id: StepId, own: UnfinishedChange) -> Result<(), Failure> {
-        let mut entries = self.read_pending(id).await?;
+        let Some(name) = self.plan.trigger(id).map(Trigger::record) else { return Ok(()) };
+        let mut entries = self.read_record(id, &name).await?;
         // Only the first attempt has seen the original state.
         if entries.iter().any(|entry| entry.run == own.run && entry.key == own.key) {
             return Ok(());
         }
         entries.retain(|entry| entry.run != own.run);
         entries.push(own);
-        self.write_pending(id, entries).await
+        self.write_record(id, &name, entries).await
     }
 
     /// Removes the entry of a change that this run has made and undone.
     pub(super) async fn clear_undone_change(&self, id: StepId) {
-        self.forget_change(id, &self.session.run_id).await;
+        self.forget_change(id, (self.session.run_id.as_str(), id.0)).await;
     }
 
-    /// Removes the entry of one run from a step's record.
-    pub(super) async fn forget_change(&self, id: StepId, run: &str) {
-        let Some(mut entries) = self.read_pending(id).await.or_log() else { return };
-        if entries.iter().any(|entry| entry.run == run) {
-            entries.retain(|entry| entry.run != run);
-            self.write_pending(id, entries).await.or_log();
+    /// Removes an entry from a step's records, by its [`UnfinishedChange::order`].
+    pub(super) async fn forget_change(&self, id: StepId, order: (&str, u32)) {
+        for name in self.record_names(id).await.or_log().unwrap_or_default() {
+            let Some(mut entries) = self.read_record(id, &name).await.or_log() else { continue };
+            if entries.iter().any(|entry| entry.order() == order) {
+                entries.retain(|entry| entry.order() != order);
+                self.write_record(id, &name, entries).await.or_log();
+            }
         }
     }
 
-    /// Removes a record. If this fails, the next plan shows a needless restart.
+    /// Removes a step's records. If this fails, the next plan shows a needless restart.
     async fn clear_pending_change(&self, id: StepId) {
-        let Some((records, change)) = self.pending_change(id) else { return };
-
         // After a change outside of the lanes, the excluded nodes still need their restart.
         let plan = &self.plan;
         let mut dependents = plan.trigger(id).map_or(&[][..], |trigger| trigger.dependents.as_slice()).iter();
@@ -164,31 +212,18 @@ impl Executor {
             return;
         }
 
-        retried(&self.session.ports, || async move { records.remove(change).await }).await.or_log();
+        for name in self.record_names(id).await.or_log().unwrap_or_default() {
+            let Some((records, change)) = self.pending_change(id, &name) else { return };
+            retried(&self.session.ports, || async move { records.remove(change).await }).await.or_log();
+        }
     }
-}
-
-/// Parses a record. For one of kup 0.7.0, it assumes that the step has kept its key.
-fn parse(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> {
-    let old = || UnfinishedChange {
-        run: text.into(),
-        position: id.0,
-        key: key.into(),
-        undo_state: None,
-        restarts: Vec::new(),
-    };
-    let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
-    for entry in &mut entries {
-        // The ID becomes part of a path.
-        entry.run.retain(|c| c.is_ascii_alphanumeric() || c == '-');
-    }
-    entries
 }
 
 /// Drops the undo states that are large or contain a list. Many controllers can write Leases, and must not be able to choose
 /// the objects that an undo patches or deletes.
 fn limit_for_lease(entries: &mut [UnfinishedChange]) {
     for entry in entries {
+        entry.paths.clear();
         entry.undo_state.take_if(|state| {
             has_list(state) || serde_json::json!(state).to_string().len() > MAX_STATE_IN_LEASE
         });

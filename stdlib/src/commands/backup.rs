@@ -124,6 +124,17 @@ impl Backup {
         Ok(now != self.before && self.after.as_ref() == Some(&now))
     }
 
+    /// Returns whether a file that the step has changed is still as its run left it.
+    pub(super) async fn is_in_place(&self, cx: &Context, host: &Host) -> Result<bool> {
+        let now = self.states(host).await?;
+        let mut changed = differences(&self.before, &now);
+        if let Some(after) = &self.after {
+            let own = OwnEdits::read(cx, host).await?;
+            changed.retain(|path| own.explains(path, after.get(path), now.get(path)));
+        }
+        Ok(!self.is_restored && !changed.is_empty())
+    }
+
     /// Restores the files once. After a conflict it has changed nothing.
     pub(super) async fn restore(mut self, cx: &Context, host: &Host) -> Result<()> {
         if self.is_restored {

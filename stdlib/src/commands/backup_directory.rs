@@ -8,9 +8,9 @@
 use jiff::Timestamp;
 use runtime::journal::start_of;
 
-use crate::commands::{file, host_notes};
+use crate::commands::{file, host_notes, pending_changes};
 use crate::host::FOLDER;
-use crate::leftovers::{on_host, pending_changes};
+use crate::leftovers::on_host;
 use crate::verb::*;
 
 const BACKUPS: &str = "/var/lib/kup/backups";

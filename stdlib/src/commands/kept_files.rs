@@ -117,7 +117,7 @@ fn paths(cx: &Context) -> Result<Vec<String>> {
 }
 
 /// Returns the name that a step and its undo share, in each round.
-fn id_of_step(cx: &Context) -> String {
+pub(super) fn id_of_step(cx: &Context) -> String {
     let step = cx.key.split("/undo/").next().and_then(|key| key.split("/again/").next()).unwrap_or_default();
     format!("{}-{}", cx.run_id, &hash::of(step)[..10])
 }

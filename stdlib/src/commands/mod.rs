@@ -13,6 +13,7 @@ mod file_states;
 mod host_notes;
 mod kept_files;
 mod own_edits;
+pub(crate) mod pending_changes;
 mod read_command;
 mod read_secret;
 mod replace_file;

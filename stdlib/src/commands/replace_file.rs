@@ -114,6 +114,11 @@ pub(super) async fn undo(verb: &dyn Action, cx: &Context, before: &Value) -> Res
     }
 
     file::change(host, &["rm", "-f", &part_of(cx, &file)]).await?;
+    remove_new_folders(host, before).await
+}
+
+/// Removes the directories that a step has created for its file.
+pub(super) async fn remove_new_folders(host: &Host, before: &Value) -> Result<()> {
     for folder in read_texts(before.get("folders")).iter().rev() {
         file::remove_if_empty(host, folder).await?;
     }

@@ -10,13 +10,13 @@ use crate::verb::*;
 pub(super) const LEASE: &str = api::lease::LEASE;
 
 /// Reads all records.
-pub(super) async fn annotations(kube: &kube::Client) -> Result<BTreeMap<String, String>> {
+pub(crate) async fn annotations(kube: &kube::Client) -> Result<BTreeMap<String, String>> {
     let lease = api::find_in::<Lease>(&format!("read the lease {LEASE}"), kube, api::SYSTEM, LEASE).await?;
     Ok(lease.and_then(|lease| lease.metadata.annotations).unwrap_or_default())
 }
 
 /// Adds or removes a record. A merge patch changes only its key, so lanes do not disturb each other.
-pub(super) async fn annotate(kube: &kube::Client, key: &str, text: Option<&str>) -> Result<()> {
+pub(crate) async fn annotate(kube: &kube::Client, key: &str, text: Option<&str>) -> Result<()> {
     let leases = Api::<Lease>::namespaced(kube.clone(), api::SYSTEM);
     let what = format!("write the lease {LEASE}");
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { key: text } } }));

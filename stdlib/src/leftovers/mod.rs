@@ -14,9 +14,8 @@
 
 mod attachments;
 mod in_api;
-mod lease;
+pub(crate) mod lease;
 pub(crate) mod on_host;
-pub(crate) mod pending_changes;
 mod release;
 
 use std::fmt;
@@ -231,6 +230,25 @@ pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> 
         let was_ready = before.nodes.get(&node.name).is_some_and(|known| known.ready);
         if was_ready && let Some(why) = crate::health::node::unfit(node) {
             lines.push(format!("{}, but was healthy before the run", failure::printable(&why)));
+        }
+    }
+    lines
+}
+
+/// Describes the nodes that a rollback leaves cordoned, because an earlier run had cordoned them `before` this one.
+pub async fn earlier_cordons(before: &Inventory, session: &Session) -> Vec<String> {
+    let Some(kube) = &session.ports.kube else { return Vec::new() };
+    let mut lines = Vec::new();
+    for node in before.nodes.values() {
+        let name = &node.name;
+        if node.unschedulable
+            && let Some(live) = api::live_node(kube, name).await.or_log()
+            && live.is_unschedulable
+            && live.cordoned_by.is_some()
+        {
+            lines.push(format!(
+                "{name}: cordoned, as it was before this run; check the node before you release it"
+            ));
         }
     }
     lines

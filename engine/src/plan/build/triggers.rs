@@ -31,11 +31,13 @@ pub(super) fn pass(plan: &mut Plan) {
         used_values.extend(of_undo.flat_map(results).map(|(source, _)| source));
     }
 
+    let mut restarts = later_restarts(plan);
     let mut triggers = Vec::new();
     for (source, all) in dependents {
         let (dependents, checks) = all.into_iter().partition(|id| plan.step(*id).can_change());
         let name = target(plan.step(source), plan.subject(source));
-        triggers.push(Trigger { source, name, dependents, checks });
+        let later_restarts = restarts.remove(&source).unwrap_or_default();
+        triggers.push(Trigger { source, name, dependents, checks, later_restarts });
     }
 
     // kup 0.7.0 numbered only the changes with dependents, and its records must still match.
@@ -55,6 +57,23 @@ pub(super) fn pass(plan: &mut Plan) {
     }
     triggers.sort_by_key(|trigger| trigger.source);
     plan.triggers = triggers;
+}
+
+/// Returns the restarts for each change that only later stages apply to its node.
+fn later_restarts(plan: &Plan) -> HashMap<StepId, Vec<StepId>> {
+    let mut all: HashMap<StepId, Vec<StepId>> = HashMap::new();
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(id, _)| plan.repeats_in_rollback(*id)) {
+        let node = plan.subject(id);
+        for change in &step.undo_after {
+            if node.is_none() || node == plan.subject(*change) {
+                all.entry(*change).or_default().push(id);
+            }
+        }
+    }
+    all.retain(|change, restarts| {
+        restarts.iter().all(|id| plan.lane_or_stage(*id) != plan.lane_or_stage(*change))
+    });
+    all
 }
 
 /// Returns whether a step is a user's change to a node that the next run's rollback would miss, because that run finds it done

@@ -61,12 +61,22 @@ impl Executor {
                 job.cx.again = !is_file;
                 job.cx.repairs_node &= !is_file;
             }
-            if restore.is_some() && !is_overwritten && matches!(job.check().await?, Check::Done(_)) {
+
+            // Another verb may have made the backup.
+            let backups = self.actions.pending_changes.as_ref().filter(|_| !adopted.change.paths.is_empty());
+            if backups.is_none()
+                && restore.is_some()
+                && !is_overwritten
+                && matches!(job.check().await?, Check::Done(_))
+            {
                 // The unfinished run kept no files, unless an earlier attempt has restored them.
                 self.expect_reverted(attempt, adopted).await?;
             }
 
-            let undone = if restore.is_some() {
+            let undone = if let Some(backups) = backups {
+                let state = adopted.change.undo_state.clone().unwrap_or(Value::None);
+                guarded(backups.restore(&job.cx, &state)).await
+            } else if restore.is_some() {
                 self.run_to_end(&job, &|_, _| ()).await.map(drop)
             } else {
                 let state = adopted.change.undo_state.clone().unwrap_or(Value::None);
@@ -116,7 +126,7 @@ impl Executor {
         let call = Call { key: adopted.change.key.clone(), ..adopted.call.clone() };
         let job = self.step(adopted.step, attempt, vec![call])?;
         if let Check::Needs { .. } = job.check().await? {
-            self.forget_change(adopted.step, &adopted.change.run).await;
+            self.forget_change(adopted.step, adopted.change.order()).await;
             return Ok(());
         }
 
@@ -133,7 +143,7 @@ impl Executor {
     /// Removes the records of adopted changes after their undo.
     pub(super) async fn release_adopted(&self, all: &[Adopted]) {
         for adopted in all {
-            self.forget_change(adopted.step, &adopted.change.run).await;
+            self.forget_change(adopted.step, adopted.change.order()).await;
             if let Some(warning) = &adopted.warning {
                 warn_in_step(warning.clone());
             }

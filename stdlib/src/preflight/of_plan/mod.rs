@@ -32,6 +32,7 @@ mod excluded_kubelets;
 mod l2_announcements;
 pub(super) mod start;
 mod swap;
+mod unfinished_runs;
 
 /// What a command or a script of the user does on its node.
 #[derive(Default)]
@@ -98,6 +99,9 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     }
     for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
         merge(&mut all, Found { step, refuses: false, finding });
+    }
+    for found in unfinished_runs::check(&cx, plan).await {
+        merge(&mut all, found);
     }
 
     all.extend(other_tool(plan, &cx.inventory));
