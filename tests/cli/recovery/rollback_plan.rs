@@ -45,6 +45,13 @@ fn an_unknown_command_is_omitted_and_reported() {
 }
 
 #[test]
+fn a_notification_after_the_nodes_is_listed_without_a_warning() {
+    let announce = r#"run command "announce" on=local { allow no-undo "it only informs" }"#;
+    let shown = plan(&run(SIM, &[&each("workers", &[FILE]), announce], 0));
+    assert!(shown.contains("omit run command") && !shown.contains("will not repeat"), "{shown}");
+}
+
+#[test]
 fn an_author_decides_whether_a_wait_is_repeated() {
     let own_undo = format!("{{ undo {{ {WAIT} }} }}");
     let allow = r#"{ allow no-undo "it checks the change" }"#;

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use dsl::program::OnFailure;
 use engine::law::{expected_rollback, expected_worker_rollback};
-use engine::plan::rollback::RollbackStep;
+use engine::plan::rollback::{Omission, RollbackStep};
+use engine::plan::{Plan, StepId};
 
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
@@ -26,6 +27,7 @@ pub(super) fn omissions(planned: &Planned) -> Vec<Reason> {
         let RollbackStep::Omit(id, omission) = step else { continue };
         let step = plan.step(id);
         if let Some(fix) = omission.fix(step)
+            && !(omission == Omission::MayApplyChange && only_follows_nodes(plan, id))
             && lines.insert(step.span)
         {
             let text = format!("a rollback will not repeat `{}`: {}", step.short_text(), omission.reason());
@@ -33,4 +35,10 @@ pub(super) fn omissions(planned: &Planned) -> Vec<Reason> {
         }
     }
     warnings
+}
+
+/// A local command after changes to nodes is usually a notification. The rollback's list still shows its omission.
+fn only_follows_nodes(plan: &Plan, command: StepId) -> bool {
+    let mut changes = plan.ids().filter(|id| *id < command && plan.needs_replay(*id));
+    plan.owner(command).is_none() && changes.all(|id| plan.owner(id).is_some())
 }
