@@ -237,8 +237,13 @@ impl Case {
             if comparison.wrong.is_empty() {
                 // The changes belong together, also those for later drains.
                 let causes = forecasts.iter().flat_map(|forecast| &forecast.causes);
-                let fixes = causes.map(|cause| &*cause.fix);
-                self.fix(&fixes.filter(|fix| !fix.is_empty()).collect::<Vec<&str>>()).await;
+                let fixes: Vec<&str> =
+                    causes.map(|cause| &*cause.fix).filter(|fix| !fix.is_empty()).collect();
+                // The advice for a stranded replica needs a new machine, which this test cannot add.
+                if fixes.iter().any(|fix| fix.contains("is already Pending, so add a node")) {
+                    break;
+                }
+                self.fix(&fixes).await;
                 self.ports.clock.sleep(self.settle).await;
                 let left = batch.iter().zip(&finished).filter(|(_, has_finished)| !**has_finished);
                 let left: Vec<String> = left.map(|(node, _)| node.clone()).collect();

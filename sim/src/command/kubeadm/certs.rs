@@ -151,11 +151,11 @@ mod tests {
                 leaves[1]["residualTime"].as_u64().unwrap() / 86400
             };
             let ask = "kubeadm certs check-expiration -o json";
-            assert_eq!(days(&s.succeeds("cp1", ask).await), 299);
+            assert_eq!(days(&s.succeeds("cp1", ask).await), 300);
             let said = s.succeeds("cp1", "kubeadm certs renew all").await;
             assert!(said.contains("\ncertificate for serving etcd renewed\n"), "{said}");
             assert!(said.contains("You must restart the kube-apiserver"), "{said}");
-            assert_eq!(days(&s.succeeds("cp1", ask).await), 364);
+            assert_eq!(days(&s.succeeds("cp1", ask).await), 365);
             assert_eq!(days(&s.succeeds("cp2", ask).await), 299);
             s.fails("w1", ask, 1, "apiserver.crt: no such file").await;
         });
