@@ -429,6 +429,12 @@ impl Operator {
 
         if self.visits.insert(screen.identity(), 1).is_some() {
             let Some(command) = screen.in_hint("kup run ") else {
+                // The simulated operator can neither add a node nor edit a PDB. The cluster must still be healthy.
+                if screen.text.contains("no other node can run it")
+                    && screen.in_hint("kubectl patch pdb").is_some()
+                {
+                    return Ok(None);
+                }
                 return Err("the same check blocks the run after the repair of what it names".to_string());
             };
             return Ok(Some(Choice { name: name_of(&command), command, is_printed: true }));
