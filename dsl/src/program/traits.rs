@@ -65,7 +65,7 @@ pub enum Role {
     Namespace,
     /// The label, annotation or field that the step sets.
     Key,
-    /// What must be healthy: `node`, `control_plane`, `cluster` or another part.
+    /// The target of the wait: `node`, `control_plane`, `cluster` or another part.
     HealthScope,
     /// Whether the step runs although nothing on the node asks for it.
     Force,

@@ -57,7 +57,7 @@ impl Pairs {
     }
 }
 
-/// What a step must do to end a pair.
+/// The action that ends a pair.
 #[derive(PartialEq, Eq, Hash)]
 enum Key<'p> {
     /// It is in the `after` block that belongs to this `before` block.

@@ -7,7 +7,7 @@ use super::state::{State, StepState};
 use crate::event::Event;
 use crate::plan::{Plan, StepId, service};
 
-/// What has become of the node of each such drain.
+/// The state of the node of each such drain.
 pub(super) type EarlyReturns = BTreeMap<StepId, EarlyReturn>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
