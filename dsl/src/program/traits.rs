@@ -1,5 +1,5 @@
-//! What a header declares for code outside its verb: the roles of its arguments, and its properties. Other code asks for
-//! these, so it needs neither the name of the verb nor those of its parameters.
+//! A verb's properties and the roles of its arguments, as its header declares them. Other code asks for these, so it
+//! depends on neither the verb's name nor its parameter names.
 
 use serde::{Deserialize, Serialize};
 
