@@ -66,7 +66,7 @@ pub(crate) struct GlobalArgs {
     /// Path to an SSH config file [default: your SSH config].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) ssh_config: Option<PathBuf>,
-    /// Prompt once for the nodes' sudo password; see `kup doc access`.
+    /// Prompt once for the nodes' sudo password; see `kup doc ssh`.
     #[arg(long, global = true, conflicts_with = "sudo_password")]
     pub(crate) ask_sudo_password: bool,
     /// Read the sudo password from `env(NAME)`, `file(PATH)` or `command(LINE)`.
@@ -78,7 +78,7 @@ pub(crate) struct GlobalArgs {
     /// Directory in which runs are stored [default: $KUP_STATE_DIR, $XDG_STATE_HOME/kup or ~/.local/state/kup].
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) state_dir: Option<PathBuf>,
-    /// Store the run in Secrets in this namespace, so any machine can access it; see `kup doc run-in-a-job`.
+    /// Store the run in Secrets in this namespace, so any machine can access it; see `kup doc automation`.
     #[arg(long, global = true, value_name = "NAMESPACE")]
     pub(crate) journal: Option<String>,
 }
@@ -363,7 +363,7 @@ pub(crate) enum Command {
         /// Error code, e.g. K0203.
         code: Option<String>,
     },
-    /// Generate shell completions; see `kup doc install`.
+    /// Generate shell completions; see `kup doc getting-started`.
     Completion {
         /// Shell to generate completions for.
         #[arg(value_enum)]

@@ -18,6 +18,7 @@ fn a_search_leads_to_pages_that_have_the_word() {
     }
     kup.run("doc pdb").exits(0).prints(":\n  kup doc drains ");
     kup.run("doc disk-space").exits(0).prints("kup doc findings");
+    kup.run("doc dry run").exits(0).prints("kup plan");
 }
 
 #[test]

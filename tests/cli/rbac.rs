@@ -146,7 +146,7 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
         #   kubectl -n kube-system create rolebinding kup-admission --role=kup-admission --user=ann
         # If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:
         #   ann ALL=(root) NOPASSWD: ALL
-        # To use a password instead, see `kup doc access`.
+        # To use a password instead, see `kup doc ssh`.
         # kup runs these binaries as root: crictl, ctr, etcdctl, kubectl, sh.
         # Restricting sudo to this list adds no protection, because `sh` can run anything.
     "##]]

@@ -97,7 +97,7 @@ pub(crate) fn error(cx: &Context, closed: Vec<NodeWithoutRoot>) -> Error {
     let nodes = asking.iter().map(|closed| closed.node.as_str()).collect::<Vec<_>>().join(", ");
     Error::environment(format!("sudo requires a password on {nodes}"))
         .hint(format!("to be prompted for it once: {}", typed_with("--ask-sudo-password")))
-        .hint("without a terminal: `--sudo-password 'env(NAME)'`; see `kup doc access`")
+        .hint("without a terminal: `--sudo-password 'env(NAME)'`; see `kup doc ssh`")
 }
 
 /// Returns the command line of this process with an additional option.

@@ -263,7 +263,7 @@ impl Host {
         for name in variables.keys().filter(|name| name.starts_with("ansible_") && is_secret(name)) {
             let is_for_sudo = name.contains("become") || name.contains("sudo");
             let instead = if is_for_sudo { "use `--ask-sudo-password`" } else { "kup logs in with a key" };
-            notes.insert(format!("`{name}` is not copied: {instead}; see `kup doc access`"));
+            notes.insert(format!("`{name}` is not copied: {instead}; see `kup doc ssh`"));
         }
 
         let mut roles = vec![Role::ControlPlane, Role::Etcd, Role::Worker];

@@ -242,12 +242,12 @@ impl PlanView<'_> {
         if !extras.is_empty() {
             let extras = prose(&extras.join(", "));
             page.paragraph(&format!(
-                "In addition to the upstream procedure, kup {extras}. See `kup doc control-plane-steps`."
+                "In addition to the upstream procedure, kup {extras}. See `kup doc how-it-works`."
             ));
         }
         if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
             page.paragraph(
-                "`smooth` adds API server flags that remain after the run. See `kup doc control-plane`.",
+                "`smooth` adds API server flags that remain after the run. See `kup doc how-it-works`.",
             );
         }
 

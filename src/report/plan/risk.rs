@@ -1,4 +1,4 @@
-//! The rating of the risk in a change request. `kup doc change-request` has the rules.
+//! The rating of the risk in a change request. `kup doc production` has the rules.
 
 use dsl::program::Kind;
 use operations::plan::planning::Planned;

@@ -43,7 +43,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           the API server on 3 nodes may restart
 
         extras: kup moves the etcd leader, patches `--etcd-servers`, stops static pods before kubelet upgrades, stops old API servers, starts test pods
-          these steps are not part of the upstream procedure; see `kup doc control-plane-steps`
+          these steps are not part of the upstream procedure; see `kup doc how-it-works`
 
         duration: about 54m (42m to 3h30m)
           44m of work (26m of it waiting for pods), 10m of soak time

@@ -16,7 +16,7 @@ use super::controller::{parts, title};
 use crate::finding::{ADMISSION, WEBHOOK};
 use crate::verb::*;
 
-const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc access`";
+const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc permissions`";
 
 /// The warning for a series that has run out of time.
 pub(super) const POSTPONED: &str =

@@ -68,7 +68,7 @@ pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Res
 
     let offer = "with `--set smooth=true`, a load balancer that checks /readyz can fail over before an API \
         server restarts. This permanently adds two flags, and each shutdown takes 7 seconds longer (`kup \
-        doc control-plane`)";
+        doc how-it-works`)";
     Ok((!unset(cx, cluster).is_empty()).then(|| offer.to_string()))
 }
 
