@@ -186,8 +186,7 @@ impl PlanView<'_> {
 
         let mut section = Section::new("Extras", "extras", format!("kup {}", one_line(&steps.join(", "))));
         if depth >= Depth::Details {
-            let text =
-                "these steps are not part of the upstream procedure; see `kup doc how-it-works`";
+            let text = "these steps are not part of the upstream procedure; see `kup doc how-it-works`";
             section.lines.push(Line::of(text));
         }
         section
