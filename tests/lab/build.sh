@@ -2,6 +2,7 @@
 # build.sh [VERSION...]: builds the parts of the lab in $LAB for these versions of Kubernetes, or for FROM and TO. Each
 # version is built once, with the etcd and CoreDNS that its kubeadm installs. To repeat a stage, remove its result: bin/
 # (programs), rootfs.base/ (Debian), rootfs/ (the root filesystem of the nodes), repo/ (packages and releases), ctd/ (images).
+# DEBIAN=13 adds rootfs-13.base/ and rootfs-13/.
 set -euo pipefail
 . "$(dirname "$0")/env.sh"
 mkdir -p "$LAB"/{bin,log,op/bin,ssh,tools,nodes}
@@ -35,23 +36,24 @@ release() { # release VERSION: the programs as files with checksums, with the la
   ln -f "$B/crictl" "$LAB/repo/"
 }
 
-base() {
-  [ -e "$LAB/rootfs.base/.done" ] && return
-  rm -rf "$LAB/rootfs.base"
+base() { # base ROOTFS SUITE [PACKAGE,PACKAGE]
+  local r=$1.base
+  [ -e "$r/.done" ] && return
+  rm -rf "$r"
   if [ ! -e "$LAB/tools/usr/sbin/debootstrap" ]; then apt-cache show debootstrap > /dev/null 2>&1 || apt-get update -q > /dev/null; ( cd "$LAB/tools" && apt-get download debootstrap 2>/dev/null && dpkg -x debootstrap*.deb . ); fi
   local pk=systemd,systemd-sysv,dbus,libpam-systemd,openssh-server,openssh-client,containerd,runc,iptables,nftables,conntrack,ebtables,ethtool,socat,iproute2,iputils-ping,netcat-openbsd,curl,ca-certificates,gnupg,containernetworking-plugins,kmod,mount,util-linux,procps,psmisc,lsof,haproxy,less,bash-completion,jq,e2fsprogs,tar,gzip,rsync,strace,sudo,cron
-  DEBOOTSTRAP_DIR=$LAB/tools/usr/share/debootstrap sh "$LAB/tools/usr/sbin/debootstrap" --variant=minbase --include=$pk \
-    --keyring=/usr/share/keyrings/debian-archive-keyring.gpg bookworm "$LAB/rootfs.base" "$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -n 1)" > "$LAB/log/debootstrap.log" 2>&1
-  rm -rf "$LAB"/rootfs.base/var/cache/apt/archives/*.deb
-  touch "$LAB/rootfs.base/.done"
+  DEBOOTSTRAP_DIR=$LAB/tools/usr/share/debootstrap sh "$LAB/tools/usr/sbin/debootstrap" --variant=minbase --include="$pk${3:+,$3}" \
+    --keyring=/usr/share/keyrings/debian-archive-keyring.gpg "$2" "$r" "$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | head -n 1)" > "$LAB/log/debootstrap.log" 2>&1
+  rm -rf "$r"/var/cache/apt/archives/*.deb
+  touch "$r/.done"
 }
 
-rootfs() {
+rootfs() { # rootfs ROOTFS
+  local r=$1
   # Older labs have the packages of one version in it.
-  [ -e "$LAB/rootfs/.done" ] && [ ! -e "$LAB/rootfs/usr/bin/kubelet" ] && return
-  [ ! -e "/run/netns/${P}net" ] || die "nodes stand on this root filesystem: run down.sh first"
-  local r=$LAB/rootfs
-  rm -rf "$r"; cp -a "$LAB/rootfs.base" "$r"; rm "$r/.done"
+  [ -e "$r/.done" ] && [ ! -e "$r/usr/bin/kubelet" ] && return
+  [ ! -e "$r" ] || [ ! -e "/run/netns/${P}net" ] || die "nodes stand on this root filesystem: run down.sh first"
+  rm -rf "$r"; cp -a "$r.base" "$r"; rm "$r/.done"
   # These units are useless in a container, or write the global sysctls of the host.
   for u in haproxy.service getty@.service console-getty.service systemd-pstore.service systemd-sysctl.service systemd-modules-load.service \
     apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer e2scrub_reap.service fstrim.timer dpkg-db-backup.timer systemd-udevd.service \
@@ -165,9 +167,14 @@ keys() {
 }
 
 t "tools" tools
-t "debootstrap" base
 keys
-t "node root filesystem" rootfs
+# The images and the load balancer always come from Debian 12.
+t "debootstrap" base "$LAB/rootfs" bookworm
+t "node root filesystem" rootfs "$LAB/rootfs"
+if [ "$DEBIAN" = 13 ]; then
+  t "Debian 13: debootstrap" base "$ROOTFS" trixie sudo-rs,ufw
+  t "Debian 13: node root filesystem" rootfs "$ROOTFS"
+fi
 for v in "${@#v}"; do
   t "v$v: programs" programs "$v"
   release "$v"

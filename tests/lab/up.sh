@@ -5,7 +5,13 @@ set -euo pipefail
 . "$(dirname "$0")/env.sh"
 [ -e "$HERE/layouts/$LAYOUT.sh" ] || die "LAYOUT=$LAYOUT is no file of $HERE/layouts"
 [ "$LAYOUT" != calico ] || "$HERE/check-stack.py" "$STACK"
-[ -e "$LAB/ctd/.v$FROM" ] || "$HERE/build.sh" "$FROM"
+case $DEBIAN/$LAYOUT in
+  12/hardened) die "LAYOUT=hardened needs DEBIAN=13";;
+  13/keepalived | 13/rpm | 13/tutorial) die "LAYOUT=$LAYOUT needs DEBIAN=12";;
+  12/* | 13/*) ;;
+  *) die "DEBIAN must be 12 or 13";;
+esac
+[[ -e $LAB/ctd/.v$FROM && -e $ROOTFS/.done ]] || "$HERE/build.sh" "$FROM"
 [ -z "$OWN_KERNEL" ] || "$HERE/extras.sh" kernel
 [ ! -e "$RUN" ] || die "cluster $CLUSTER is up already: run down.sh first"
 for n in $NODES $ETCDS; do [ ! -e "/run/netns/$P$n" ] || die "$n is a node of another cluster"; done

@@ -100,6 +100,17 @@ kubeadm_cluster() { # kubeadm_cluster [LINES]: creates the cluster on nodes that
   cni ${NODES#"$first"}
 }
 
+lock_out_root() { # replaces root logins with the user `ops`. kup then needs $RUN/ssh_config and $RUN/sudo-password.
+  local n
+  sed 's/User root/User ops/' "$SSH_CONFIG" > "$RUN/ssh_config"
+  openssl rand -hex 12 > "$RUN/sudo-password"
+  for n in $NODES; do
+    on "$n" 'useradd --create-home --shell /bin/bash --groups sudo ops && chpasswd' <<< "ops:$(cat "$RUN/sudo-password")"
+    on "$n" 'install -d -m 700 -o ops /home/ops/.ssh && install -m 600 -o ops /root/.ssh/authorized_keys /home/ops/.ssh/
+      echo "PermitRootLogin no" > /etc/ssh/sshd_config.d/no-root.conf && systemctl reload ssh'
+  done
+}
+
 cert() { # cert NAME SUBJECT [NAMES]: creates $PKI/NAME.pem and NAME-key.pem. The first one, `ca`, signs the others.
   local sign=()
   mkdir -p "$PKI"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # A kubeadm cluster as tutorials build it: flannel, the real crictl, needrestart and unattended-upgrades. root cannot log in,
-# and the user `ops` has a password for sudo. kup gets $RUN/ssh_config and $RUN/sudo-password.
+# and the user `ops` has a password for sudo.
 # shellcheck source=/dev/null
 . "$HERE/layouts/common.sh"
 
@@ -41,18 +41,10 @@ END
   done
 }
 
-lock_out_root() { # lock_out_root NODE
-  on "$1" 'useradd --create-home --shell /bin/bash --groups sudo ops && chpasswd' <<< "ops:$(cat "$RUN/sudo-password")"
-  on "$1" 'install -d -m 700 -o ops /home/ops/.ssh && install -m 600 -o ops /root/.ssh/authorized_keys /home/ops/.ssh/
-    echo "PermitRootLogin no" > /etc/ssh/sshd_config.d/no-root.conf && systemctl reload ssh'
-}
-
 "$HERE/extras.sh" tutorial
 python3 "$HERE/images.py" "$RUN/flannel.tar" "localhost/flannel:v$FLANNEL=base:$LAB/cache/imgbase,bin:$LAB/bin/flanneld-$FLANNEL:/opt/bin/flanneld"
-sed 's/User root/User ops/' "$SSH_CONFIG" > "$RUN/ssh_config"
-openssl rand -hex 12 > "$RUN/sudo-password"
 
 read -ra machines <<< "$NODES"
 each prepare "${machines[@]}"
 kubeadm_cluster
-each lock_out_root "${machines[@]}"
+lock_out_root

@@ -54,7 +54,7 @@ class Cluster:
         """Starts kup, which prints JSON. With `as_text`, the pipe has all that a person would see."""
         options = [] if as_text else ["--json"]
         access = {"--ssh-config": self.vars["SSH_CONFIG"], "--state-dir": "state"}
-        if self.vars["LAYOUT"] == "tutorial":
+        if Path(self.vars["RUN"], "sudo-password").exists():
             access |= {"--ssh-config": f"{self.vars['RUN']}/ssh_config", "--sudo-password": f"file({self.vars['RUN']}/sudo-password)"}
         # A command that kup has printed has these already.
         for name, value in access.items():

@@ -46,7 +46,7 @@ class Fault:
             return time.sleep(30)
         ssh, mirror = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset", f"OUTPUT -d {self.cluster.vars['REPO']} -j REJECT"
         begin, end = {
-            "lost connection": (f"iptables -I {ssh} && {{ pkill -KILL -f 'sshd:[ ]root'; true; }}", f"iptables -D {ssh}"),
+            "lost connection": (f"iptables -I {ssh} && {{ pkill -KILL -f 'sshd(-session)?:[ ]root'; true; }}", f"iptables -D {ssh}"),
             "dead mirror": (f"iptables -I {mirror}", f"iptables -D {mirror}"),
             "full disk": ("fallocate -l $(df --output=avail -B1 / | tail -1) /full; ! head -c 100M /dev/zero >> /full", "rm /full"),
         }[self.kind]

@@ -24,6 +24,7 @@ CLUSTERS = {
     "ipv6": {"LAYOUT": "ipv6", "WORKERS": ""},
     "broken-failover": {"LAYOUT": "keepalived", "WORKERS": ""},
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
+    "hardened": {"LAYOUT": "hardened", "DEBIAN": "13"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
     "downgraded-by-hand": {"CPS": "cp1", "WORKERS": "w1 w2"},
     "neglected": {"CPS": "cp1", "WORKERS": "w1 w2"},
@@ -99,6 +100,18 @@ def broken_failover(trial) -> None:
     assert gap < 15, f"the API did not answer for {gap} s"
     assert api.values[-1][1], f"{node} does not have its address again"
     expect_in_service(trial)
+
+
+def hardened(trial) -> None:
+    """Debian 13 with a sudo user, sudo-rs and an active ufw; the upgrade ends without any --accept"""
+    cluster = trial.cluster
+    trial.upgrade("std/kubeadm-minor")
+
+    for node in cluster.planes + cluster.workers:
+        assert cluster.on(node, "apt-get --version").startswith("apt 3."), f"{node} does not have apt 3"
+        assert cluster.on(node, "sudo --version 2>&1").startswith("sudo-rs"), f"{node} does not use sudo-rs"
+        assert "-P INPUT DROP" in cluster.on(node, "iptables -S INPUT"), f"the firewall on {node} is not active"
+        assert cluster.on(node, "apt-mark showhold").split() == ["kubeadm", "kubectl", "kubelet"], f"the holds on {node} changed"
 
 
 def tutorial(trial) -> None:

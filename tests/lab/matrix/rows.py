@@ -27,7 +27,7 @@ from neglected import expired_quorum, neglected
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
 from one_upgrade import bad_single_node, begun_by_hand, downgraded_by_hand, old_proxy, same_command
-from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
+from other_clusters import broken_failover, hardened, ipv6, single_node, tutorial, two_servers
 from overlap import overlap
 from own_steps import own_steps
 from package_sources import own_repository, private_registry, single_node_runtime, ubuntu_runtime
@@ -283,7 +283,7 @@ ROWS = {
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
-    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
+    + [single_node, two_servers, ipv6, broken_failover, tutorial, hardened, first_try, own_steps, leader_moves]
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands, logs]
     + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, overlap]
