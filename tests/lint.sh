@@ -9,6 +9,7 @@ cargo fmt --all --check
 tests/lint-scripts.sh
 with_tools actionlint
 tests/lab/matrix/page.py --check
+python3 -B tests/lab/matrix/test_figures.py
 with_tools cargo-deny --locked --log-level error check licenses bans sources
 
 # The tests reuse the build of the README's first command only if they add no feature to its libraries.

@@ -11,6 +11,7 @@ import json
 import re
 import select
 import ssl
+import statistics
 import sys
 import tempfile
 import time
@@ -18,6 +19,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 SLOW, TIMEOUT = 1, 10
+# A request that takes longer than this counts as downtime, as it does for the web service.
+STALLED = 2
 
 
 def setting(kubeconfig: str, name: str) -> str:
@@ -76,14 +79,26 @@ def client(number: int, rate: int, kubeconfig: str, log: Path, stop: Path) -> li
     return requests
 
 
+def downtime(requests: list[tuple[float, bool]], rate: int) -> float:
+    """Returns one client's seconds without an API. A failed or stalled request counts until the next one starts."""
+    return sum(max(took, 1 / rate) for took, has_failed in requests if has_failed or took > STALLED)
+
+
 def main() -> None:
     clients = int(sys.argv[1])
     rate = int(sys.argv[2])
     kubeconfig, log, stop = (Path(word) for word in sys.argv[3:])
     with ThreadPoolExecutor(clients) as pool:
-        results = pool.map(lambda number: client(number, rate, kubeconfig.read_text(), log, stop), range(clients))
-        times, failures = zip(*itertools.chain.from_iterable(results), strict=True)
-    print(json.dumps({"api_requests": len(times), "failed_api_requests": sum(failures), "longest_api_request": round(max(times), 1)}))
+        results = list(pool.map(lambda number: client(number, rate, kubeconfig.read_text(), log, stop), range(clients)))
+
+    times, failures = zip(*itertools.chain.from_iterable(results), strict=True)
+    totals = {
+        "api_requests": len(times),
+        "failed_api_requests": sum(failures),
+        "longest_api_request": round(max(times), 1),
+        "api_down_seconds": round(statistics.mean(downtime(requests, rate) for requests in results), 1),
+    }
+    print(json.dumps(totals))
 
 
 if __name__ == "__main__":

@@ -1,29 +1,56 @@
 #!/usr/bin/env python3
 """page.py [--check]: writes the measured parts of the manual from results.jsonl, or only checks them.
 
-The pages show every recorded run of the newest kup version, and nothing of older ones."""
+Each table names its versions, so a run stays in it until a newer kup has repeated that run."""
 
 import json
+import math
 import re
 import statistics
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.DOTALL)
 METHODS = {"by-hand": "by hand", "hop": "kup"}
+CONTROL_PLANES = {"one node": "One control plane node", "HA": "HA control plane"}
 
 
-def current_runs() -> list[dict]:
-    runs = [json.loads(line) for line in RESULTS.read_text().splitlines()]
-    return [run for run in runs if run["kup"] == runs[-1]["kup"]]
+def grouped(runs: list[dict], key: Callable[[dict], object]) -> list[list[dict]]:
+    """Returns the groups in the order of their last runs."""
+    groups: dict[object, list[dict]] = {}
+    for run in runs:
+        groups[key(run)] = [*groups.pop(key(run), []), run]
+    return list(groups.values())
 
 
-def timed_runs(runs: list[dict]) -> list[dict]:
-    """Returns the upgrades by hand, and those with kup's defaults on the same kind of cluster."""
-    commands = {run["command"].replace("by-hand", row) for run in runs if run["row"] == "by-hand" for row in METHODS}
-    return [run for run in runs if run["command"] in commands and "fault" not in run and "note" not in run]
+def newest(runs: list[dict], key: Callable[[dict], object]) -> list[dict]:
+    """Keeps all runs of the last kup version in each group, so that a retry does not hide a failure."""
+    return [run for group in grouped(runs, key) for run in group if run["kup"] == group[-1]["kup"]]
+
+
+def is_timed(run: dict) -> bool:
+    has_defaults = run["layout"] == "kubeadm" and " --" not in run["command"]
+    return run["row"] in METHODS and has_defaults and not run.keys() & {"fault", "note", "reused"}
+
+
+def has_fault(run: dict) -> bool:
+    return run["row"] == "hop" and "fault" in run
+
+
+def comparisons(runs: list[dict]) -> dict[str, list[dict]]:
+    """Returns, for each kind of control plane, the runs of the last setup that was upgraded with both methods."""
+    found: dict[str, list[dict]] = {kind: [] for kind in CONTROL_PLANES}
+    for group in grouped([run for run in runs if is_timed(run)], setup):
+        if {run["row"] for run in group} == set(METHODS):
+            found["one node" if group[0]["nodes"].startswith("1+") else "HA"] = group
+    return found
+
+
+def fault_runs(runs: list[dict]) -> list[dict]:
+    return newest([run for run in runs if has_fault(run)], lambda run: run["fault"]["seed"])
 
 
 def table(header: list[str], rows: list[list[str]]) -> list[str]:
@@ -45,104 +72,145 @@ def outcome(run: dict) -> str:
     return "finished after `kup resume`" if run["pauses"] else "finished"
 
 
+def downtime(runs: list[dict]) -> str:
+    if not all("api_down_seconds" in run for run in runs):
+        return "not measured"
+    seconds = statistics.mean(run["api_down_seconds"] for run in runs)
+    return f"{seconds:.1f} s" if seconds < 10 else f"{seconds:.0f} s"
+
+
+def counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'s' * (number != 1)}"
+
+
+def versions(run: dict) -> str:
+    return f"kup {run['kup']}, Kubernetes {run['from']} to {run['to']}"
+
+
 def setup(run: dict) -> str:
-    planes, workers = run["nodes"].split("+")
-    nodes = f"{planes} control plane node{'s' * (planes != '1')} and {workers} worker{'s' * (workers != '1')}"
-    return f"from {run['from']} to {run['to']} with {nodes}"
+    planes, workers = map(int, run["nodes"].split("+"))
+    nodes = f"{counted(planes, 'control plane node')} and {counted(workers, 'worker')}"
+    return f"{versions(run)}, on {nodes} ({', '.join(run['systems'])})"
 
 
-def comparison(runs: list[dict]) -> list[str]:
+def comparison_table(runs: list[dict]) -> list[str]:
     if not runs:
-        return []
+        return ["Not measured.", ""]
+
     rows = []
     for run in runs:
         time = duration(run["seconds"]) if run["passed"] else outcome(run)
-        longest = f"{run['longest_api_request']} s" if "longest_api_request" in run else "not measured"
-        failures = [share(run, "failed_requests", "requests"), share(run, "failed_api_requests", "api_requests")]
-        rows.append([METHODS[run["row"]], time, *failures, longest])
+        failures = [share(run, "failed_api_requests", "api_requests"), share(run, "failed_requests", "requests")]
+        rows.append([METHODS[run["row"]], time, downtime([run]), *failures])
+
     commands = " and ".join(sorted({f"`{run['command']}`" for run in runs}))
-    return [
+    header = ["upgrade", "time", "API downtime", "failed API requests", "failed application requests"]
+    return [f"{setup(runs[0])}. To repeat the runs, use {commands}.", "", *table(header, rows)]
+
+
+def comparison_section(runs: list[dict]) -> list[str]:
+    lines = [
         "## kup and a manual upgrade",
         "",
         (
-            f"Each run upgrades a new cluster {setup(runs[0])}. The manual upgrade is a script with the commands from the Kubernetes "
-            "documentation, and no time for typing. kup's time includes its checks, downloads, etcd snapshot and node tests. "
-            f"Clients use a web service and the API without retries. To repeat the runs, use {commands}."
+            "The manual upgrade is a script with the commands from the Kubernetes documentation, and no time for typing. "
+            "kup's time includes its checks, downloads, etcd snapshot and node tests. API downtime is the time during which "
+            "a client's reads and writes fail or take more than two seconds, averaged over four clients."
         ),
         "",
-        *table(["upgrade", "total time", "failed web requests", "failed API requests", "slowest API request"], rows),
     ]
+    for kind, compared in comparisons(runs).items():
+        lines += [f"### {CONTROL_PLANES[kind]}", "", *comparison_table(compared)]
+    return lines
 
 
-def faults(runs: list[dict]) -> list[str]:
-    if not runs:
-        return []
+def fault_table(runs: list[dict]) -> list[str]:
     rows = []
     for run in sorted(runs, key=lambda run: run["fault"]["seed"]):
-        fault = [str(run["fault"]["seed"]), run["fault"]["kind"], f"`{run['fault']['step']}`"]
+        # Node names differ between the lab's clusters.
+        step = run["fault"]["step"]
+        role = "control plane" if re.search(r"/cp\d/", step) else "worker"
+        fault = [str(run["fault"]["seed"]), run["fault"]["kind"], f"{role}: `{step.split('/')[-1]}`"]
         rows.append([*fault, outcome(run), share(run, "failed_requests", "requests"), share(run, "lost_objects", "objects")])
-    versions = " ".join(runs[0][end].removeprefix("v") for end in ("from", "to"))
-    return [
-        "## Upgrades with random faults",
-        "",
-        (
-            f"Each run upgrades a new cluster {setup(runs[0])}. The seed selects a fault and its moment, and the fault lasts 45 seconds. "
-            "If kup pauses or is killed, the test waits for the fault to clear and runs `kup resume`. "
-            f"To repeat a run, use `CPS=cp1 matrix/run hop {versions} --fault SEED`."
-        ),
-        "",
-        *table(["seed", "fault", "step", "upgrade", "failed web requests", "lost objects"], rows),
-        (
-            "A web request also fails if it takes more than two seconds. An object is lost if the API server acknowledged it during "
-            "the upgrade and no longer has it. These runs are too few to give a failure rate."
-        ),
-        "",
-    ]
+
+    header = ["seed", "fault", "step", "upgrade", "failed application requests", "lost objects"]
+    return [f"{setup(runs[0])}. To repeat a run, use `{runs[0]['command']} --fault SEED`.", "", *table(header, rows)]
 
 
-def other_scenarios(runs: list[dict]) -> list[str]:
-    if not runs:
+def fault_section(runs: list[dict]) -> list[str]:
+    tables = [line for group in grouped(fault_runs(runs), setup) for line in fault_table(group)]
+    if not tables:
         return []
-    rows = [[f"`{run['command']}`", run["nodes"], "passed" if run["passed"] else outcome(run)] for run in runs]
-    return ["## Other scenarios", "", *table(["command", "control plane nodes + workers", "result"], rows)]
+
+    introduction = (
+        "The seed selects a fault and its moment, and the fault lasts 45 seconds. If kup pauses or is killed, the test waits for "
+        "the fault to clear and runs `kup resume`. An object is lost if the API server acknowledged it during the upgrade and "
+        "no longer has it. These runs are too few to give a failure rate."
+    )
+    return ["## Upgrades with random faults", "", introduction, "", *tables]
+
+
+def other_section(runs: list[dict]) -> list[str]:
+    compared = [run for group in comparisons(runs).values() for run in group]
+    rows = []
+    for run in newest([run for run in runs if run not in compared and not has_fault(run)], lambda run: run["command"]):
+        is_superseded = is_timed(run) and run["kup"] != runs[-1]["kup"]
+        if not is_superseded:
+            rows.append([f"`{run['command']}`", run["kup"], run["nodes"], "passed" if run["passed"] else outcome(run)])
+
+    header = ["command, with the Kubernetes versions", "kup", "control plane nodes + workers", "result"]
+    return ["## Other scenarios", "", *table(header, rows)] if rows else []
 
 
 def measurements(runs: list[dict]) -> list[str]:
-    timed = timed_runs(runs)
-    faulty = [run for run in runs if run["row"] == "hop" and "fault" in run]
-    others = [run for run in runs if run not in timed and run not in faulty]
-    systems = ", ".join(sorted({system for run in runs for system in run["systems"]}))
-    introduction = f"The tables list every recorded run of kup {runs[0]['kup']}. The nodes ran {systems}."
-    return [introduction, "", *comparison(timed), *faults(faulty), *other_scenarios(others)]
+    return [*comparison_section(runs), *fault_section(runs), *other_section(runs)]
+
+
+def averages(runs: list[dict]) -> list[str]:
+    """Returns the README's three figures for the runs of one method."""
+    passed = [run for run in runs if run["passed"]]
+    if not passed:
+        return ["failed", "-", "-"]
+
+    time = duration(statistics.mean(run["seconds"] for run in passed))
+    if failed := len(runs) - len(passed):
+        time += f" ({failed} of {len(runs)} runs failed)"
+
+    # Rounding up keeps a rare failure from showing as 0.
+    requests = {field: math.ceil(statistics.mean(run[field] for run in passed)) for field in ("failed_requests", "requests")}
+    return [time, downtime(passed), share(requests, "failed_requests", "requests")]
 
 
 def headline(runs: list[dict]) -> list[str]:
-    passed = [run for run in timed_runs(runs) if run["passed"]]
-    by_hand, kup = ([run["seconds"] for run in passed if run["row"] == row] for row in METHODS)
-    faulty = [run for run in runs if run["row"] == "hop" and "fault" in run]
+    rows, sources = [], []
+    for kind, compared in comparisons(runs).items():
+        if compared:
+            rows += [[kind, method, *averages([run for run in compared if run["row"] == row])] for row, method in METHODS.items()]
+            sources.append((kind, versions(compared[0])))
 
-    sentences = []
-    if by_hand and kup:
+    source = "; ".join(f"{kind}: {text}" for kind, text in sources)
+    if len({text for _, text in sources}) == 1:
+        source = sources[0][1]
+    sentences = [f'These are averages from small real clusters ({source}). "By hand" is a script of the documented kubeadm commands.']
+
+    if faulty := fault_runs(runs):
+        finished = [run for run in faulty if run["passed"]]
+        resumed = sum(bool(run["pauses"]) for run in finished)
         sentences.append(
-            f"On a real cluster with {sum(map(int, passed[0]['nodes'].split('+')))} nodes, a whole upgrade averaged "
-            f"{duration(statistics.mean(kup))} with kup, and {duration(statistics.mean(by_hand))} with a script of the "
-            "documented kubeadm commands."
+            f"Of {len(faulty)} upgrades with a random fault, such as a power loss or a full disk, {len(finished)} finished, "
+            f"{resumed} of them after `kup resume` ({'; '.join(sorted(set(map(versions, faulty))))})."
         )
-    if faulty:
-        finished = sum(run["passed"] for run in faulty)
-        resumed = sum(bool(run["pauses"]) for run in faulty if run["passed"])
-        sentences.append(
-            f"Of {len(faulty)} upgrades with a random fault, such as a power loss or a full disk, {finished} finished, "
-            f"{resumed} of them after `kup resume`."
-        )
-    return [" ".join([*sentences, "[Measurements](docs/measurements.md) lists every run."]), ""]
+
+    header = ["control plane", "upgrade", "time", "API downtime", "failed application requests"]
+    return [*table(header, rows), " ".join([*sentences, "[Measurements](docs/measurements.md) lists every run."]), ""]
 
 
 PAGES = {"README.md": headline, "docs/measurements.md": measurements}
 
 
 def text(page: str) -> str:
-    measured = "\n".join(PAGES[page](current_runs()))
+    runs = [json.loads(line) for line in RESULTS.read_text().splitlines()]
+    measured = "\n".join(["", *PAGES[page](runs)])
     new, count = PART.subn(lambda part: part[1] + measured + part[2], (ROOT / page).read_text())
     assert count == 1, f"{page} needs one part that starts with <!-- measured -->"
     return new
