@@ -23,7 +23,7 @@ use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::args::{Args, Command, FleetAction};
-use crate::cli::{Cli, help, usage};
+use crate::cli::{Cli, help, usage, values};
 use crate::terminal::{Console, console};
 
 /// Runs the command of this process.
@@ -38,9 +38,19 @@ pub fn start() -> ExitCode {
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
 
-    let Args { global, mut command } = args;
+    let Args { mut global, mut command } = args;
     let executes = executes_a_run(&command);
     debug_log::install(executes);
+    let typed = Cli::new(&global, global.options(&command));
+    match catch_unwind(AssertUnwindSafe(|| values::apply(&typed, &mut global, &mut command))) {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            typed.console.error(&error);
+            return error.exit.into();
+        }
+        Err(_) => return Exit::Bug.into(),
+    }
+
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
         return Exit::Bug.into();

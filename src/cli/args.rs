@@ -57,6 +57,10 @@ pub(crate) struct GlobalArgs {
     /// Print every step of a run with its full result.
     #[arg(long, short, global = true, conflicts_with = "quiet")]
     pub(crate) verbose: bool,
+    /// Select the cluster with a values file.
+    // `RunArgs` has the same option with another description, and clap fills in both.
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) values: Option<PathBuf>,
     /// Path to the kubeconfig [default: $KUBECONFIG or ~/.kube/config].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
@@ -95,6 +99,7 @@ impl GlobalArgs {
             notify: self.notify.clone(),
             state_dir: self.state_dir.clone(),
             journal: self.journal.clone(),
+            values: self.values.clone(),
             cluster: command.cluster(),
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod args;
 pub(crate) mod help;
 pub(crate) mod stdin;
 pub(crate) mod usage;
+pub(crate) mod values;
 
 use std::io::IsTerminal;
 use std::sync::Arc;

@@ -31,6 +31,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     }
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
 
+    super::resume::check_values(cli, &saved, "approve", &[])?;
     print_approvals(cli.console, &saved);
     crate::run::downgrades::print(cli, &saved, &[])?;
     let approvals = authorized(cli.console, args, &saved)?;

@@ -162,6 +162,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
         return Ok(Exit::Done);
     }
 
+    super::resume::check_values(cli, &saved, &format!("retry {}", operations::shell_word(&key)), &[])?;
     report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
         return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);

@@ -25,6 +25,9 @@ pub(crate) fn mcp(
     let kup = std::env::current_exe().map_err(|e| Error::cannot("find the kup binary", &e))?;
 
     let mut plan = Vec::new();
+    if let Some(file) = &cli.context.global.values {
+        plan.push(option("--values", file));
+    }
     if let Some(file) = hosts {
         plan.push(option("--hosts", file));
     }

@@ -11,7 +11,7 @@ use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{Changes, must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::launch::{self, Claim};
-use operations::run::new_settings;
+use operations::run::{changed_values, new_settings};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -48,6 +48,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let direction =
         if saved.state().goes_back() { later.own_direction() } else { Direction::Forward(without) };
     later.must_allow(direction)?;
+    check_values(cli, &saved, "resume", set)?;
     let settings = new_settings::read(&saved, set, &why)?.map(Box::new);
 
     // Show what follows, and ask.
@@ -82,6 +83,14 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
     launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+}
+
+/// Reports how the values file differs from a run that is about to continue.
+pub(super) fn check_values(cli: &Cli, saved: &RunRecord, verb: &str, set: &[String]) -> Result<()> {
+    for warning in changed_values::check(&cli.context, saved, verb, set)? {
+        cli.console.warn_always(&one_line(&warning));
+    }
+    Ok(())
 }
 
 /// Shows how a run would continue, and fails unless the user agrees.
@@ -125,6 +134,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
         return Ok(exit);
     }
 
+    check_values(cli, &saved, "takeover", &[])?;
     cli.console.must_be_able_to_ask(yes, "kup status")?;
     print_what_follows(cli.console, &saved);
     downgrades::print(cli, &saved, &[])?;

@@ -1,9 +1,11 @@
 //! Reads playbooks and other text files from disk. A file that cannot be a playbook is rejected with the
 //! reason.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use serde::de::DeserializeOwned;
 
@@ -16,8 +18,22 @@ const MAX_BYTES: u64 = dsl::source::LIMIT as u64;
 /// The kind of file for [`read`] that is used most often.
 pub const PLAYBOOK: &str = "playbook";
 
+/// The content of pipes such as `<(sops -d prod.toml)`, which can be read only once.
+static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+
 /// Reads a text file. `kind` describes the expected content in error messages, for example `playbook`.
 pub fn read(path: &Path, kind: &str) -> Result<String> {
+    if path.is_file() {
+        return read_once(path, kind);
+    }
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    if !pipes.contains_key(path) {
+        pipes.insert(path.to_path_buf(), read_once(path, kind)?);
+    }
+    Ok(pipes[path].clone())
+}
+
+fn read_once(path: &Path, kind: &str) -> Result<String> {
     let name = path.display();
     let failed = |e: std::io::Error| unreadable(path, &e);
     let file = File::open(path).map_err(failed)?;

@@ -28,6 +28,12 @@ pub(crate) fn folder_of(file: &Path) -> Result<PathBuf> {
     Ok(path)
 }
 
+/// Resolves a path in a file. A relative one starts at `folder`, and `~` is the home directory.
+pub(crate) fn path_from(folder: &Path, path: &Path) -> PathBuf {
+    let in_home = path.to_str().filter(|_| path.starts_with("~"));
+    in_home.and_then(|path| engine::local_path(folder, path).ok()).unwrap_or_else(|| folder.join(path))
+}
+
 /// Returns a path relative to the working directory, if it is inside.
 pub fn short(path: PathBuf) -> PathBuf {
     let here = absolute(Path::new(".")).unwrap_or_default();

@@ -50,6 +50,9 @@ pub struct GlobalOptions {
     pub state_dir: Option<PathBuf>,
     /// The namespace whose Secrets keep the run.
     pub journal: Option<String>,
+    /// The values file of a command for stored runs. Its connection is already in the other fields.
+    #[serde(skip)]
+    pub values: Option<PathBuf>,
     /// The options of this command that choose the cluster of a new run, for the commands in hints.
     #[serde(skip)]
     pub cluster: String,

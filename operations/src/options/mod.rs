@@ -1,5 +1,6 @@
 //! The options of a request. A run stores them, and the commands that kup proposes repeat them.
 
+pub mod connection;
 mod global;
 pub mod run;
 pub mod sim;

@@ -1,7 +1,7 @@
 //! The options in the folder of a run. With them, `kup status` proposes complete commands, and later commands continue the
 //! run. They contain local paths and names, so `kup runs pack` leaves them out.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use runtime::journal::RunDir;
 use runtime::real::{self, Endpoint};
@@ -109,6 +109,12 @@ fn hosts_hash(args: &RunOptions) -> Option<String> {
 pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
     let args = folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.with_paths(short).with_exact_version();
     Some(if args.sim.is_some() { on_same_cluster(args, folder) } else { args })
+}
+
+/// Returns whether a run was started with this values file.
+pub(crate) fn has_values_file(folder: &RunDir, file: &Path) -> bool {
+    let stored = load_run_options(folder).and_then(|args| args.values?.canonicalize().ok());
+    stored.is_some() && stored == file.canonicalize().ok()
 }
 
 /// Returns whether a stored run is a real run of the same playbook.

@@ -14,7 +14,7 @@ use jiff::tz::TimeZone;
 
 use crate::files::loader;
 use crate::files::paths::{absolute, folder_of};
-use crate::options::RunOptions;
+use crate::options::{RunOptions, connection};
 use crate::{Error, Result};
 
 /// The prefix of environment variables that set a parameter.
@@ -41,8 +41,13 @@ pub(crate) fn read(args: &RunOptions) -> Result<Given> {
     Ok(given)
 }
 
-/// Adds the values from the environment for the parameters of a playbook.
+/// Adds the values from the environment for the parameters of a playbook, and removes the values file's connection.
 pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
+    given.retain(|name, value| {
+        let is_key = matches!(value.origin, Origin::Values(_)) && connection::KEYS.contains(&name.as_str());
+        !is_key || program.params.iter().any(|param| param.name == *name)
+    });
+
     for param in &program.params {
         // The file contains the secret itself. Store its path instead of its content.
         if param.ty.is_secret()
@@ -113,13 +118,18 @@ pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<Stri
     Ok(pairs)
 }
 
-/// Reads a values file. Relative paths in it start at its folder.
-fn values_file(path: &Path) -> Result<Given> {
-    let name = path.display().to_string();
+/// Parses a values file.
+pub(super) fn values_table(path: &Path) -> Result<toml::Table> {
     let text = loader::read(path, "values file")?;
-    let table: toml::Table = loader::toml(path, &text).map_err(|error| {
+    loader::toml(path, &text).map_err(|error| {
         error.hint("a values file is TOML: `target = \"v1.37.4\"`, `batch = \"10%\"`, `limit = 3`")
-    })?;
+    })
+}
+
+/// Reads a values file. Relative paths in it start at its folder.
+pub(crate) fn values_file(path: &Path) -> Result<Given> {
+    let name = path.display().to_string();
+    let table = values_table(path)?;
     let folder = folder_of(path)?;
     let given = |(key, value): (String, toml::Value)| {
         let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;

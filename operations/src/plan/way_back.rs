@@ -385,7 +385,7 @@ fn files_with_attachments(plan: &Plan) -> IndexSet<String> {
 }
 
 /// Returns a value as `--set` reads it.
-fn written(value: &Value) -> String {
+pub(crate) fn written(value: &Value) -> String {
     match value {
         Value::List(items) if items.len() > 1 => {
             let items: Vec<String> = items.iter().map(|item| format!("{:?}", item.to_string())).collect();

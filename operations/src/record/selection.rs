@@ -1,7 +1,8 @@
 //! Selects the run that a command acts on. Without an ID, this is the latest run on the cluster that `--context` or
 //! `--kubeconfig` names. If the command names no cluster, it is the latest run of all, but a change must be unambiguous.
+//! A values file without a context stands for the cluster of the runs that were started with it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use engine::event::Outcome;
 use runtime::journal::{Header, JournalError, RunDir, Store};
@@ -9,7 +10,7 @@ use runtime::real::{self, Connect};
 
 use crate::options::GlobalOptions;
 use crate::options::sim::has_simulation;
-use crate::options::stored::{StoredOptions, load_run_options};
+use crate::options::stored::{StoredOptions, has_values_file, load_run_options};
 use crate::record::cluster_identity::{has_given_options, identify, real_runs};
 use crate::record::later_runs::successor;
 use crate::record::open_runs;
@@ -53,6 +54,9 @@ impl RunRecord {
     /// Opens the latest run. If it is a simulation, opens the last real run instead, unless that one has ended.
     pub(super) fn open_default(cx: &Context) -> Result<RunRecord> {
         let last = RunRecord::open_last(cx)?;
+        if selecting_file(cx).is_some() {
+            return Ok(last);
+        }
         let Some(real) = last.real_run_before(cx, &cx.store()?)? else { return Ok(last) };
 
         if real.has_ended() {
@@ -81,7 +85,11 @@ impl RunRecord {
                 if let Some(damaged) = damaged {
                     cx.report(Notice::DamagedRunIgnored { run: &one_line(damaged.run()) });
                 }
-                if names_cluster(cx) { last_on_named_cluster(cx, &store)? } else { store.open(None)? }
+                match selecting_file(cx) {
+                    Some(file) => last_of_file(cx, &store, file)?,
+                    None if names_cluster(cx) => last_on_named_cluster(cx, &store)?,
+                    None => store.open(None)?,
+                }
             }
         };
         RunRecord::load(cx, last)
@@ -163,7 +171,7 @@ impl RunRecord {
                 .hint("for the selected cluster, add `--kubeconfig \"$KUBECONFIG\"`"));
         }
 
-        let others = if names_cluster(cx) { Vec::new() } else { last.open_elsewhere(cx) };
+        let others = if is_narrowed(cx) { Vec::new() } else { last.open_elsewhere(cx) };
         if others.is_empty() {
             return Ok(last);
         }
@@ -190,6 +198,16 @@ impl RunRecord {
 
     /// Fails if the command names a cluster, and the run belongs to another one.
     fn must_be_on_named_cluster(&self, cx: &Context) -> Result<()> {
+        if let Some(file) = selecting_file(cx).filter(|_| !self.is_simulated()) {
+            let known = machines_of_file(cx, file);
+            if !known.is_empty() && !known.contains(&self.machines()) {
+                let (run, cluster, file) = (self.id(), self.cluster(), file.display());
+                let message =
+                    format!("run {run} is on {cluster}, but `{file}` was used for a different cluster");
+                return Err(Error::environment(message).hint("if you mean this run, omit `--values`"));
+            }
+        }
+
         let Machines::Cluster(own) = self.machines() else { return Ok(()) };
         if !names_cluster(cx) || self.is_in_other_context(cx) {
             return Ok(());
@@ -248,7 +266,7 @@ impl RunRecord {
         for run in cx.store()?.begun()?.iter().rev().filter(|run| *run != name) {
             // An unreadable run is an error and is not skipped, because it may be the run that the user means.
             let earlier = RunRecord::open(cx, Some(run))?;
-            let is_meant = !names_cluster(cx) || earlier.machines() == last.machines();
+            let is_meant = !is_narrowed(cx) || earlier.machines() == last.machines();
             if is_meant && open_runs::is_open(cx, &earlier) {
                 let command = earlier.options.complete(&command(run));
                 return Err(Error::usage(format!("the latest run has already finished: {name}"))
@@ -296,6 +314,47 @@ fn names_cluster(cx: &Context) -> bool {
     let GlobalOptions { kubeconfig, context, journal, .. } = &cx.global;
     // A shell alias can add `--kubeconfig` to the commands of a user who only simulates.
     journal.is_none() && (context.is_some() || (kubeconfig.is_some() && !real_runs(cx).is_empty()))
+}
+
+/// Returns the values file, if nothing else selects the cluster.
+fn selecting_file(cx: &Context) -> Option<&Path> {
+    cx.global.values.as_deref().filter(|_| cx.global.journal.is_none() && !names_cluster(cx))
+}
+
+/// Returns whether the command considers only the runs of one cluster.
+fn is_narrowed(cx: &Context) -> bool {
+    names_cluster(cx) || selecting_file(cx).is_some()
+}
+
+/// Returns the real clusters on which runs were started with a values file.
+fn machines_of_file(cx: &Context, file: &Path) -> Vec<Machines> {
+    let mut found = Vec::new();
+    for (folder, header) in real_runs(cx) {
+        let machines = Machines::of(&folder, &header);
+        if has_values_file(&folder, file) && !found.contains(&machines) {
+            found.push(machines);
+        }
+    }
+    found
+}
+
+fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
+    let unclear = |why: &str| {
+        let runs = cx.global.complete("kup runs");
+        Error::usage(format!("`{}` sets no `context`, and {why}", file.display()))
+            .hint(format!("add `context` to the file, or pass a run ID from `{runs}`"))
+    };
+    let known = machines_of_file(cx, file);
+    if known.len() > 1 {
+        return Err(unclear("was used for several clusters"));
+    }
+
+    let is_candidate = |folder: &RunDir| match (known.first(), folder.header()) {
+        (Some(machines), Ok(header)) => Machines::of(folder, &header) == *machines,
+        _ => has_values_file(folder, file),
+    };
+    let last = store.begun()?.iter().filter_map(|run| store.get(run)).rfind(is_candidate);
+    last.ok_or_else(|| unclear("no run was started with it"))
 }
 
 fn last_on_named_cluster(cx: &Context, store: &Store) -> Result<RunDir> {

@@ -3,6 +3,7 @@
 mod access;
 pub mod approval;
 pub mod archive;
+pub mod changed_values;
 pub mod cluster_notes;
 pub mod decision;
 pub mod downgrades;

@@ -11,3 +11,4 @@ mod run_selection;
 mod secrets;
 mod ssh_destination;
 mod sudo;
+mod values_file;

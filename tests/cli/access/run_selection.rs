@@ -12,7 +12,7 @@ const PLAYBOOK: &str = r#"playbook "Wait"
 stage s { run command "test -f ready" on=local { allow no-undo "it changes nothing" } }
 "#;
 
-const CHANGES: [&str; 9] = [
+pub(super) const CHANGES: [&str; 9] = [
     "pause",
     "abort --why enough --yes",
     "resume --yes",
@@ -25,13 +25,13 @@ const CHANGES: [&str; 9] = [
 ];
 
 /// An API address, and the UID of the cluster behind it. Without a UID, the API is down.
-struct Api {
+pub(super) struct Api {
     web: Web,
     uid: Arc<Mutex<Option<&'static str>>>,
 }
 
 impl Api {
-    fn start(uid: &'static str) -> Api {
+    pub(super) fn start(uid: &'static str) -> Api {
         let uid = Arc::new(Mutex::new(Some(uid)));
         let shared = uid.clone();
         Api { web: changing_api(move || *shared.lock().unwrap()), uid }
@@ -43,7 +43,7 @@ impl Api {
 }
 
 /// Returns a kubeconfig whose current context is the first one.
-fn kubeconfig(all: &[(&str, &Api)]) -> String {
+pub(super) fn kubeconfig(all: &[(&str, &Api)]) -> String {
     let mut clusters = String::new();
     let mut contexts = String::new();
     for (name, api) in all {
@@ -53,11 +53,11 @@ fn kubeconfig(all: &[(&str, &Api)]) -> String {
     format!("current-context: {}\nclusters:\n{clusters}contexts:\n{contexts}", all[0].0)
 }
 
-fn start(kup: &Kup, options: &str) -> String {
+pub(super) fn start(kup: &Kup, options: &str) -> String {
     id(&kup.run(&format!("run x.kup --yes {options}")).exits(3))
 }
 
-fn journal(kup: &Kup, run: &str) -> String {
+pub(super) fn journal(kup: &Kup, run: &str) -> String {
     fs::read_to_string(kup.state().join("runs").join(run).join("journal.jsonl")).unwrap()
 }
 

@@ -162,3 +162,20 @@ fn proposals_keep_the_command_and_the_destination() {
     assert!(next.starts_with("kup upgrade v1.34.13 --failures 1 --only w2 "), "{next}");
     assert!(next.ends_with(" --ssh ops@InternalIP"), "{next}");
 }
+
+#[test]
+fn a_values_file_leads_to_the_nodes() {
+    let api = api("");
+    let Some((kup, _hosts)) = with_node(&api) else { return };
+    let kup = kup.with("ready", "").with("ssh/v.toml", "ssh = 'root@InternalIP'\nssh_config = 'config'\n");
+    kup.run("run mark.kup --yes --values ssh/v.toml").exits(0);
+    assert!(kup.path("mark").exists());
+
+    let kup = kup
+        .with("ssh/hosts.toml", "[[host]]\nname = 'a'\nssh = 'root@127.0.0.1'\n")
+        .with("ssh/v.toml", "hosts = 'hosts.toml'\nssh = 'root@InternalIP'\nssh_config = 'config'\n");
+    for options in ["", " --ssh root@127.0.0.1"] {
+        fs::remove_file(kup.path("mark")).unwrap();
+        kup.run(&format!("run mark.kup --yes --values ssh/v.toml --no-cluster{options}")).exits(0);
+    }
+}

@@ -21,8 +21,9 @@ use super::progress::ClusterLine;
 use super::target::{Chosen, Open, Target, WindowText};
 use crate::escape::is_unsafe;
 use crate::files::loader;
-use crate::files::paths::{absolute, short};
+use crate::files::paths::{absolute, path_from, short};
 use crate::library::shipped;
+use crate::options::connection::Connection;
 use crate::options::run::is_extension_file;
 use crate::options::sim::with_path;
 use crate::options::{GlobalOptions, RunOptions};
@@ -394,7 +395,7 @@ impl Fleet {
         let today = jiff::Zoned::now().date();
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
         let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
-        let hosts = cluster.access.hosts.as_ref().map(|hosts| path_from(&self.folder, hosts));
+        let hosts = cluster.access.connection(&self.folder).hosts;
         RunOptions {
             hosts,
             accept,
@@ -406,16 +407,15 @@ impl Fleet {
 
     /// Returns the global options of `kup run` for a cluster on this machine.
     pub(crate) fn global(&self, cluster: &Cluster, global: &GlobalOptions) -> GlobalOptions {
-        let Access { kubeconfig, context, ssh_config, sim, .. } = &cluster.access;
-        if sim.is_some() {
+        if cluster.access.sim.is_some() {
             return GlobalOptions { state_dir: global.state_dir.clone(), ..GlobalOptions::default() };
         }
-        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path_from(&self.folder, path));
+        let Connection { kubeconfig, context, ssh_config, .. } = cluster.access.connection(&self.folder);
         let is_by_name = kubeconfig.is_none() && context.is_none();
         GlobalOptions {
-            context: context.clone().or_else(|| is_by_name.then(|| cluster.name.clone())),
-            kubeconfig: path(kubeconfig).or_else(|| global.kubeconfig.clone()),
-            ssh_config: path(ssh_config).or_else(|| global.ssh_config.clone()),
+            context: context.or_else(|| is_by_name.then(|| cluster.name.clone())),
+            kubeconfig: kubeconfig.or_else(|| global.kubeconfig.clone()),
+            ssh_config: ssh_config.or_else(|| global.ssh_config.clone()),
             ..global.clone()
         }
     }
@@ -458,6 +458,12 @@ impl Cluster {
 }
 
 impl Access {
+    /// Returns the keys that a values file also has. With `serde(flatten)`, errors would lose their line numbers.
+    fn connection(&self, folder: &Path) -> Connection {
+        let Access { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } = self.clone();
+        Connection { kubeconfig, context, ssh, ssh_config, hosts }.resolved(folder)
+    }
+
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.
     pub(crate) fn sim(&self, folder: &Path) -> Option<String> {
         self.sim.as_deref().map(|shape| with_path(shape, |path| path_from(folder, &path)))
@@ -570,12 +576,6 @@ impl File {
 /// Returns extensions for `--with`. The paths of files start at this folder.
 fn extensions(with: &[PathBuf], folder: &Path) -> impl Iterator<Item = PathBuf> {
     with.iter().map(move |path| if is_extension_file(path) { path_from(folder, path) } else { path.clone() })
-}
-
-/// Returns a path of the file. A relative one starts at this folder, and `~` is the home folder.
-fn path_from(folder: &Path, path: &Path) -> PathBuf {
-    let in_home = path.to_str().filter(|_| path.starts_with("~"));
-    in_home.and_then(|path| engine::local_path(folder, path).ok()).unwrap_or_else(|| folder.join(path))
 }
 
 /// Checks the names of the waves and of their clusters. Returns the wave of each cluster.

@@ -1,0 +1,38 @@
+//! The connection to a cluster and its nodes, as a values file or a fleet file describes it.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use crate::files::paths::path_from;
+
+/// The keys of a [`Connection`] in a file.
+pub(crate) const KEYS: [&str; 5] = ["kubeconfig", "context", "ssh", "ssh_config", "hosts"];
+
+/// How kup reaches a cluster. Each field has the name of its option.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct Connection {
+    /// The kubeconfig.
+    pub kubeconfig: Option<PathBuf>,
+    /// The kubeconfig context.
+    pub context: Option<String>,
+    /// The SSH destination, such as `ubuntu@InternalIP`.
+    pub ssh: Option<String>,
+    /// The SSH config file.
+    pub ssh_config: Option<PathBuf>,
+    /// The hosts file.
+    pub hosts: Option<PathBuf>,
+}
+
+impl Connection {
+    /// Resolves the paths against the directory of the file that contains them.
+    pub(crate) fn resolved(self, folder: &Path) -> Connection {
+        let resolve = |path: Option<PathBuf>| path.map(|path| path_from(folder, &path));
+        Connection {
+            kubeconfig: resolve(self.kubeconfig),
+            ssh_config: resolve(self.ssh_config),
+            hosts: resolve(self.hosts),
+            ..self
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Compares a run with its values file before it continues. The run keeps its stored settings, but a user who has edited the
+//! file may expect the new ones, such as a shorter maintenance window.
+
+use std::path::Path;
+
+use dsl::eval::Data;
+use engine::params::RawValue;
+
+use crate::files::paths::path_from;
+use crate::options::RunOptions;
+use crate::options::stored::{has_other_hosts, has_values_file, load_run_options};
+use crate::plan::params::{self, Given};
+use crate::plan::way_back::written;
+use crate::record::run_record::RunRecord;
+use crate::record::stored_playbook;
+use crate::{Context, Error, Exit, Result, one_line, shell_word};
+
+/// Fails if the command's `--values` contradicts the run. Otherwise returns warnings about the values that have no effect.
+/// `set` has the pairs of `kup resume --set`.
+pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Result<Vec<String>> {
+    let first = load_run_options(&saved.folder).unwrap_or_default();
+    let named = cx.global.values.as_ref();
+    // The stored spelling of the same file resolves relative paths exactly as the run did.
+    let other = named.filter(|file| !has_values_file(&saved.folder, file));
+    let Some(file) = other.or(first.values.as_ref().filter(|file| file.is_file())) else {
+        return Ok(Vec::new());
+    };
+    let given = match params::values_file(file) {
+        Ok(given) => given,
+        Err(error) if named.is_some() => return Err(error),
+        Err(error) => return Ok(vec![format!("{}; the run keeps its settings", error.message)]),
+    };
+
+    let name = file.display();
+    let mut warnings = Vec::new();
+    if named.is_some() && has_other_destinations(saved, &first, file, &given) {
+        warnings.push(format!("the run keeps its SSH destinations, which differ from those in `{name}`"));
+    }
+
+    let overridden = params::pairs("--set", "VALUE", set)?;
+    let mut changed = differences(saved, &first, &given);
+    changed.retain(|(key, _)| !overridden.contains_key(key));
+
+    let mut keys = Vec::new();
+    let mut options: String = set.iter().map(|pair| format!(" --set {}", shell_word(pair))).collect();
+    for (key, value) in changed {
+        match value {
+            Some(value) => {
+                options += &format!(" --set {}", shell_word(&format!("{key}={value}")));
+                keys.push(key);
+            }
+            None => {
+                warnings.push(format!("`{key}` is missing or invalid in `{name}`; the run keeps its value"))
+            }
+        }
+    }
+    if keys.is_empty() {
+        return Ok(warnings);
+    }
+
+    let text = one_line(&format!("`{name}` and run {} differ in `{}`", saved.id(), keys.join("`, `")));
+    let apply = saved.options.complete(&format!("kup resume {}{options}", saved.id()));
+    if named.is_some() {
+        return Err(Error::new(Exit::Blocked, text)
+            .hint(format!("apply the file's values: `{apply}`"))
+            .hint(format!("or keep the run's values: `{}`", saved.command(verb))));
+    }
+    warnings.push(format!("{text}; the run keeps its values unless you use `{apply}`"));
+    Ok(warnings)
+}
+
+/// Returns the parameters that differ, each with the file's value if it has a valid one.
+fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(String, Option<String>)> {
+    let Some(playbook) = stored_playbook::read(saved) else { return Vec::new() };
+    let first_file = first.values.as_deref().and_then(Path::file_name);
+
+    let mut found = Vec::new();
+    for param in &playbook.program.params {
+        let name = &param.name;
+        let origin = saved.plan().origins.get(name).map_or("", String::as_str);
+        // The command line and the environment have overridden the file from the start.
+        if origin.starts_with("--set") || origin.starts_with('$') {
+            continue;
+        }
+
+        // An unchanged file does not contradict a later `kup resume --set`.
+        let known = [saved.plan().params.get(name), saved.scheduler().plan().params.get(name)];
+        match given.get(name).map(|given| given.value(&param.ty)) {
+            Some(Ok(value)) if known.contains(&Some(&value)) => {}
+            Some(value) => found.push((name.clone(), value.ok().as_ref().map(written))),
+            None if first_file.is_some() && Path::new(origin).file_name() == first_file => {
+                found.push((name.clone(), None));
+            }
+            None => {}
+        }
+    }
+    found
+}
+
+fn has_other_destinations(saved: &RunRecord, first: &RunOptions, file: &Path, given: &Given) -> bool {
+    // A run from another machine does not have its options.
+    if saved.is_simulated() || first.file.is_none() || first.no_cluster {
+        return false;
+    }
+    let text = |key: &str| match &given.get(key)?.written {
+        RawValue::Data(Data::Text(text)) if !saved.plan().params.contains_key(key) => Some(text.clone()),
+        _ => None,
+    };
+    let hosts = text("hosts").map(|path| path_from(file.parent().unwrap_or(file), Path::new(&path)));
+    text("ssh").is_some_and(|ssh| Some(ssh) != first.ssh)
+        || has_other_hosts(&saved.folder, first, &RunOptions { hosts, ..RunOptions::default() })
+}

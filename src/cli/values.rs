@@ -1,0 +1,96 @@
+//! Adds the connection in a values file to the command line. All other code sees ordinary options, so a stored run and its
+//! suggested commands still reach the same cluster after the file is edited or deleted.
+
+use std::path::Path;
+
+use operations::options::connection::Connection;
+use operations::plan::values_connection::{self, Receiver};
+use operations::{Error, Result, one_line};
+
+use super::Cli;
+use super::args::{Command, GlobalArgs, RehearseArgs, RunArgs, RunsAction, UpgradeArgs};
+
+/// Fills in the connection options that the command line omits.
+pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -> Result<()> {
+    let Some(file) = global.values.clone() else { return Ok(()) };
+    match command {
+        Command::Plan { args, .. } | Command::Rbac { args, .. } => with_nodes(cli, &file, global, args),
+        Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
+            with_nodes(cli, &file, global, &mut run.args)
+        }
+        // A rehearsal copies the cluster through its API.
+        Command::Rehearse(RehearseArgs { run, .. }) => for_new_run(cli, &file, global, run).map(drop),
+        Command::Fleet { .. } => Err(Error::usage("`--values` cannot be used with a fleet")
+            .hint("use `set` and `[cluster.NAME]` in the fleet file; see `kup doc fleets`")),
+        Command::Runs { action: Some(RunsAction::Prune { .. }) }
+        | Command::Check(_)
+        | Command::CheckApis { .. }
+        | Command::Fmt { .. }
+        | Command::Test { .. }
+        | Command::Add { .. }
+        | Command::Update(_)
+        | Command::Remove { .. }
+        | Command::Tables { .. } => {
+            Err(Error::usage("`--values` has no effect on this command").hint("remove the option"))
+        }
+        _ => {
+            let (connection, _) = values_connection::read(&cli.context, &file, &Receiver::StoredRun)?;
+            fill(global, connection);
+            Ok(())
+        }
+    }
+}
+
+/// Selects the cluster of a new run. Returns the file's connection, which is empty for a simulation.
+fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &RunArgs) -> Result<Connection> {
+    // The file belongs to the new run, and does not select a stored one.
+    global.values = None;
+    let mut options = args.options();
+    if args.names_a_version() {
+        options.file = None;
+    }
+
+    let (connection, warnings) =
+        values_connection::read(&cli.context, file, &Receiver::NewRun(Box::new(options)))?;
+    if args.sim.is_some() {
+        return Ok(Connection::default());
+    }
+    for warning in warnings {
+        cli.console.warn_always(&one_line(&warning));
+    }
+    fill(global, connection.clone());
+    Ok(connection)
+}
+
+/// Selects the cluster of a new run, and the way to its nodes.
+fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<()> {
+    let Connection { kubeconfig, context, ssh, hosts, .. } = for_new_run(cli, file, global, args)?;
+
+    // `--no-cluster` takes its nodes from only one of the two options.
+    if args.no_cluster {
+        if args.hosts.is_none() && args.ssh.is_none() {
+            args.ssh = ssh.filter(|_| hosts.is_none());
+            args.hosts = hosts;
+        }
+        return Ok(());
+    }
+
+    let is_overridden = (context.is_some() && context != global.context)
+        || (kubeconfig.is_some() && kubeconfig != global.kubeconfig);
+    if is_overridden && hosts.is_some() && args.hosts.is_none() {
+        cli.console.warn_always(&one_line(&format!(
+            "the command line overrides the cluster in `{}`, but its `hosts` still applies; \
+             for a different cluster, also pass `--hosts`",
+            file.display()
+        )));
+    }
+    args.ssh = args.ssh.take().or(ssh);
+    args.hosts = args.hosts.take().or(hosts);
+    Ok(())
+}
+
+fn fill(global: &mut GlobalArgs, connection: Connection) {
+    global.kubeconfig = global.kubeconfig.take().or(connection.kubeconfig);
+    global.context = global.context.take().or(connection.context);
+    global.ssh_config = global.ssh_config.take().or(connection.ssh_config);
+}
