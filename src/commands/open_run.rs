@@ -41,7 +41,7 @@ pub(super) fn choose(
 
     // A copy can refer to other files beside it, so it cannot continue the run.
     if newest.is_none()
-        && let Some(original) = open_run::find_by_title(&cli.context, &request.args, &request.program.title)
+        && let Some(original) = open_run::find_original(&cli.context, request)
     {
         keep_options(cli, &original, request)?;
     }

@@ -38,6 +38,7 @@ pub mod sudo;
 // Knowledge that verbs share.
 mod components;
 pub mod packages;
+pub mod playbook_id;
 pub mod release;
 mod scheduling;
 pub mod workload;

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use stdlib::playbook_id::PlaybookId;
+
 use crate::{Error, Result};
 
 /// The prefix of shipped playbooks. Modules have the same prefix.
@@ -80,10 +82,10 @@ impl Shipped {
         format!("{STD}{}.kup", self.name)
     }
 
-    /// Returns whether a text is a copy of the playbook: it still has its first line or its title.
+    /// Returns whether a text is a copy of the playbook: it still has its first line or its ID.
     pub(crate) fn is_copied_to(&self, text: &str) -> bool {
-        let title = self.text.lines().find(|line| line.starts_with("playbook "));
-        title.into_iter().chain(self.text.lines().next()).any(|line| text.contains(line))
+        id_in(text) == Some(PlaybookId::BuiltIn(self.name))
+            || self.text.lines().next().is_some_and(|line| text.contains(line))
     }
 
     /// Returns the lines with the cluster, the answers and the parameters of a test that succeeds and needs no other file.
@@ -147,6 +149,24 @@ pub fn find(path: &Path) -> Option<Result<Shipped>> {
         };
         Error::usage(format!("unknown built-in playbook `{STD}{wanted}`")).hint(hint)
     }))
+}
+
+/// Returns the built-in playbook that a path selects: `std/NAME`, or an unedited copy.
+pub(crate) fn at(path: &Path) -> Option<Shipped> {
+    if let Some(named) = find(path) {
+        return named.ok();
+    }
+    // A pipe cannot be read twice.
+    if !path.is_file() {
+        return None;
+    }
+    let text = std::fs::read_to_string(path).ok()?;
+    all().find(|playbook| playbook.text == text)
+}
+
+fn id_in(text: &str) -> Option<PlaybookId<'_>> {
+    let rest = text.lines().find_map(|line| line.strip_prefix("playbook \""))?;
+    Some(PlaybookId::of(rest.split_once('"')?.0))
 }
 
 /// Returns the status from the header of a playbook, which is a line such as

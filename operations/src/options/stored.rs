@@ -11,6 +11,7 @@ use super::global::kubeconfig_from_environment;
 use crate::digest::digest;
 use crate::files::paths::{absolute, short};
 use crate::identity::who;
+use crate::library::shipped;
 use crate::options::global::GlobalOptions;
 use crate::options::run::RunOptions;
 use crate::options::sim::on_same_cluster;
@@ -132,7 +133,11 @@ pub(crate) fn has_playbook_of(folder: &RunDir, args: &RunOptions) -> bool {
     let Some(run) = load_run_options(folder) else { return false };
     match (&run.upgrade, &args.upgrade) {
         (Some(one), Some(other)) if one.target == other.target => true,
-        _ => run.file == file,
+        _ if run.file == file => true,
+        _ => {
+            let built_in = file.as_deref().and_then(shipped::at);
+            built_in.is_some() && built_in == run.file.as_deref().and_then(shipped::at)
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use engine::scheduler::StepState;
 use jiff::Timestamp;
 use runtime::journal::RunDir;
 use serde::{Deserialize, Serialize};
+use stdlib::playbook_id::PlaybookId;
 
 use crate::options::sim::first_run;
 use crate::options::stored::has_playbook_of;
@@ -111,6 +112,12 @@ impl ChangingRun {
             reached: saved.target().filter(|_| has_all_nodes(saved)).cloned(),
             is_open: !saved.has_ended(),
         })
+    }
+
+    /// Returns its playbook and its parameters.
+    pub(crate) fn request(&self) -> (PlaybookId<'_>, &str) {
+        let (title, params) = self.title.split_once(": ").unwrap_or((&self.title, ""));
+        (PlaybookId::of(title), params)
     }
 
     /// Returns whether it has changed the version of any component.

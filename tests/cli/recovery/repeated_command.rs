@@ -2,6 +2,10 @@
 
 use std::fs;
 
+use operations::library::shipped;
+use runtime::journal::StoredPlan;
+use stdlib::playbook_id::PlaybookId;
+
 use crate::cli::access::cluster_name::real_cluster;
 use crate::cli::simulator::drill::id;
 use crate::cli::{changes, nodes_of, run_id, with_playbook};
@@ -312,6 +316,54 @@ fn a_copy_of_the_playbook_keeps_the_extensions_and_values() {
     open.repair("w2");
 
     open.repeat("run copy.kup", "").exits(0).prints("echo leave w3").prints("echo bye w3");
+}
+
+fn copy_of(name: &str) -> &'static str {
+    shipped::text(&format!("std/{name}.kup")).unwrap()
+}
+
+#[test]
+fn each_built_in_playbook_has_an_id() {
+    for playbook in shipped::all() {
+        let line = playbook.text.lines().find(|line| line.starts_with("playbook ")).unwrap();
+        let id = PlaybookId::of(line.split('"').nth(1).unwrap());
+        assert_eq!(id, PlaybookId::BuiltIn(playbook.name), "add the title to stdlib/src/playbook_id.rs");
+    }
+}
+
+#[test]
+fn a_built_in_playbook_and_its_unedited_file_continue_each_other() {
+    let file = "run minor.kup --set target=v1.37.3";
+    let named = "run std/kubeadm-minor --set target=v1.37.3";
+    for (first, others) in [(file, [named, UPGRADE]), (UPGRADE, [file, named])] {
+        let kup = Kup::new().with("shape.toml", SHAPE).with("ask.kup", APPROVAL);
+        let kup = kup.with("minor.kup", copy_of("kubeadm-minor"));
+        kup.run(&format!("{first} --with ask.kup --sim shape.toml --yes")).exits(3);
+        let open = OpenRun { run: run_id(&kup), kup };
+        for command in others {
+            open.repeat(command, "").exits(3).says("so kup will continue it");
+        }
+
+        open.add_comment("minor.kup");
+        open.refuses(file, "").says("its pending approval");
+    }
+}
+
+#[test]
+fn a_built_in_playbook_recognizes_its_run_under_a_released_title() {
+    let target = "--set target=v1.33.5+rke2r1";
+    let open = OpenRun::start("run std/rke2", &format!("{target} --with ask.kup --sim 1+2@v1.33.4+rke2r1"));
+    let path = open.kup.state().join("runs").join(&open.run).join("plan.json");
+    let mut stored = StoredPlan::from_json(&fs::read_to_string(&path).unwrap()).unwrap();
+    stored.plan.title = "Upgrade a RKE2 cluster, servers first".into();
+    stored.playbook = None;
+    fs::write(path, stored.to_json().unwrap()).unwrap();
+
+    open.repeat("run std/rke2 --with ask.kup", target).exits(3).says("so kup will continue it");
+
+    fs::write(open.kup.path("copy.kup"), copy_of("rke2")).unwrap();
+    open.add_comment("copy.kup");
+    open.refuses("run copy.kup", target).says("reusing omitted options");
 }
 
 #[test]

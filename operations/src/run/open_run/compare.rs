@@ -7,6 +7,8 @@ use engine::params::{GivenValue, Origin, RawValue};
 use engine::plan::NewSettings;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
+use runtime::journal::StoredPlaybook;
+use stdlib::playbook_id::PlaybookId;
 
 use crate::library::shipped;
 use crate::options::run::is_extension_file;
@@ -98,15 +100,15 @@ fn compare_playbook(saved: &RunRecord, request: &RunRequest) -> Result<(), Strin
         // kup 0.4.0 stored only a digest.
         let has_extensions =
             load_run_options(&saved.folder).is_some_and(|first| first.with.len() == request.args.with.len());
-        let is_same = request.program.title == saved.plan().title
+        let is_same = PlaybookId::of(&request.program.title) == PlaybookId::of(&saved.plan().title)
             && own_digest(&request.sources) == saved.stored.playbook_digest;
         return if is_same && has_extensions { Ok(()) } else { Err("it uses a different playbook".into()) };
     };
 
-    if shipped::text(&now.root) != shipped::text(&before.root) {
-        return Err("it uses a different playbook".into());
-    }
-    if now.texts.get(&now.root) != before.texts.get(&before.root) {
+    if root_text(&now) != root_text(before) {
+        if shipped::text(&now.root) != shipped::text(&before.root) {
+            return Err("it uses a different playbook".into());
+        }
         return Err(format!("its playbook `{}` has changed since it started", now.root));
     }
     for name in &now.extensions {
@@ -115,11 +117,15 @@ fn compare_playbook(saved: &RunRecord, request: &RunRequest) -> Result<(), Strin
         }
     }
     for (path, text) in &now.texts {
-        if !before.texts.values().any(|known| known == text) {
+        if *path != now.root && !before.texts.values().any(|known| known == text) {
             return Err(format!("`{path}` is new or has changed since it started"));
         }
     }
     Ok(())
+}
+
+fn root_text(playbook: &StoredPlaybook) -> Option<&str> {
+    playbook.texts.get(&playbook.root).map(String::as_str).or_else(|| shipped::text(&playbook.root))
 }
 
 /// Returns the given values that the run does not have, as `kup resume --set` takes them.

@@ -13,6 +13,7 @@ use engine::claim::Name;
 use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use engine::stop::{StopAction, StopCause};
+use stdlib::playbook_id::PlaybookId;
 
 pub use self::at_stake::cost_of_starting_over;
 pub use self::compare::compare;
@@ -22,6 +23,7 @@ use crate::environment::Environment;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
 use crate::options::stored::{StoredOptions, has_playbook_of};
+use crate::plan::request::RunRequest;
 use crate::record::later_runs::{Direction, LaterRuns, counts, successor};
 use crate::record::run_record::RunRecord;
 use crate::record::{cluster_identity, open_runs};
@@ -37,9 +39,10 @@ pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     })
 }
 
-/// Returns the newest open run of a playbook with this title. The command's playbook counts as a copy of it.
-pub fn find_by_title(cx: &Context, args: &RunOptions, title: &str) -> Option<RunRecord> {
-    find_where(cx, args, |saved| saved.plan().title == title).into_iter().next()
+/// Returns the newest open run with the playbook ID of a request. The request's playbook counts as a copy.
+pub fn find_original(cx: &Context, request: &RunRequest) -> Option<RunRecord> {
+    let id = PlaybookId::of(&request.program.title);
+    find_where(cx, &request.args, |saved| PlaybookId::of(&saved.plan().title) == id).into_iter().next()
 }
 
 fn find_where(cx: &Context, args: &RunOptions, matches: impl Fn(&RunRecord) -> bool) -> Vec<RunRecord> {

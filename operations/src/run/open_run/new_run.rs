@@ -3,6 +3,7 @@
 use dsl::value::Type;
 use engine::plan::Plan;
 use runtime::failed_read::OrLog;
+use stdlib::playbook_id::PlaybookId;
 
 use super::{abort_command, changed_nodes, is_on_cluster, is_replaced, is_upgrade, unfinished};
 use crate::files::paths::absolute;
@@ -98,7 +99,7 @@ pub async fn check_new_plan(
         }
         // Any other playbook can be a repair.
         let is_same_playbook = has_playbook_of(&saved.folder, args);
-        let is_copy = saved.plan().title == planned.plan.title;
+        let is_copy = PlaybookId::of(&saved.plan().title) == PlaybookId::of(&planned.plan.title);
         if is_same_playbook || is_copy || (is_upgrade(saved.plan()) && is_upgrade(&planned.plan)) {
             must_not_override(cx, &saved, args, key, &planned.plan)?;
         }
@@ -111,7 +112,7 @@ pub async fn check_new_plan(
         let ChangingRun { run, title, by, time, .. } = note;
         let is_local = cx.store().is_ok_and(|store| store.has_begun(run));
         let mut later = on_cluster.iter().filter(|later| later.time > *time);
-        if !is_local && !later.any(|later| later.title == *title || later.reached.is_some()) {
+        if !is_local && !later.any(|later| later.request() == note.request() || later.reached.is_some()) {
             notes.push(format!("run {run} ({title}) by {by} is still open on another machine"));
         }
     }
