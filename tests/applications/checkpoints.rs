@@ -348,3 +348,35 @@ async fn a_regression_is_recorded_while_the_checkpoint_still_waits() {
     trial.expect(trial.begin().await, Outcome::Done);
     assert!(trial.journal().contains("waiting for the cluster to recover"));
 }
+
+fn add_unparsable_records(world: &mut World, keys: &[&str]) {
+    let mut lease = json!({ "metadata": { "name": "kup-unfinished", "namespace": "kube-system" } });
+    for key in keys {
+        lease["metadata"]["annotations"][*key] = json!("{");
+    }
+    world.store.insert("leases", lease);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unparsable_regression_record_pauses_an_upgrade_until_it_is_removed() {
+    let trial = Trial::of(UPGRADE, &with_servers(1), TARGET, |_| ()).await;
+    trial.world(|world| add_unparsable_records(world, &["kup.dev/regressions"]));
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert!(trial.drained().is_empty());
+    trial.status_has(&["annotate lease kup-unfinished kup.dev/regressions-"]);
+
+    trial.world(|world| world.store.remove("leases", "kube-system", "kup-unfinished"));
+    trial.expect(trial.resume().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unparsable_records_only_warn_in_a_possible_repair() {
+    let reboot = include_str!("../../playbooks/node-reboot.kup");
+    let prepare =
+        |world: &mut World| add_unparsable_records(world, &["kup.dev/regressions", "kup.dev/after-1"]);
+    let trial = Trial::of(reboot, &with_servers(1), &[("always", "true")], prepare).await;
+    assert!(trial.run.stored.to_json().unwrap().contains("cannot parse the annotation `kup.dev/after-1`"));
+
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(trial.journal().contains("cannot parse the annotation `kup.dev/regressions`"));
+}

@@ -1,31 +1,161 @@
-//! Keeps records for later runs in the annotations of a Lease.
+//! Keeps records for later runs in the annotations of a Lease, which every run may write, and which outlives any node.
+
+use std::collections::BTreeMap;
+use std::marker::PhantomData;
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{SYSTEM, annotation, call, find, find_in};
+use super::{SYSTEM, call, find, find_in, unless};
 use crate::basics::*;
 
-pub(crate) const LEASE: &str = "kup-unfinished";
+const LEASE: &str = "kup-unfinished";
 
-/// Reads a record, if it exists and kup may read it.
-pub(crate) async fn read<T: DeserializeOwned>(kube: &kube::Client, key: &str) -> Result<Option<T>> {
-    let lease = find_in::<Lease>(&format!("read the lease {LEASE}"), kube, SYSTEM, LEASE).await;
-    let Some(lease) = if_available(lease)?.flatten() else { return Ok(None) };
-    Ok(annotation(&lease.metadata, key).and_then(|text| serde_json::from_str(text).or_log()))
+/// Open cluster regressions. A checkpoint removes the record after their repair.
+pub(crate) const REGRESSIONS: &str = "kup.dev/regressions";
+
+/// The crash loops that paused a run. The record expires after a week.
+pub(crate) const CRASHING: &str = "kup.dev/crashing";
+
+/// The prefix for an `after` block that is still due. `end attachment` removes the record.
+pub(crate) const AFTER: &str = "kup.dev/after-";
+
+/// The prefix for a pending change without a host. The driver removes the record once the change is applied or undone.
+pub(crate) const PENDING: &str = "kup.dev/pending-";
+
+/// The content of a record. Each reader decides whether it can continue without an unparsable one.
+pub(crate) enum Content<T> {
+    Absent,
+    Valid(T),
+    Unparsable(Unparsable),
 }
 
-/// Replaces or removes a record.
-pub(crate) async fn write(kube: &kube::Client, key: &str, text: Option<String>) -> Result<()> {
+/// Describes an unparsable record.
+pub(crate) struct Unparsable {
+    message: String,
+    hint: String,
+}
+
+impl Unparsable {
+    pub(crate) fn failure(self) -> Failure {
+        Failure::last(self.message).with_hint(self.hint)
+    }
+
+    pub(crate) fn warning(self) -> String {
+        format!("{}; {}", self.message, self.hint)
+    }
+}
+
+/// An annotation that holds a `T`: as JSON, or verbatim for `str`.
+pub(crate) struct Record<'k, T: ?Sized> {
+    key: &'k str,
+    content: PhantomData<T>,
+}
+
+impl<'k, T: ?Sized> Record<'k, T> {
+    pub(crate) const fn at(key: &'k str) -> Self {
+        Record { key, content: PhantomData }
+    }
+
+    pub(crate) async fn remove(&self, kube: &kube::Client) -> Result<()> {
+        annotate(kube, self.key, None).await
+    }
+}
+
+impl Record<'_, str> {
+    pub(crate) async fn read_text(&self, kube: &kube::Client) -> Result<Option<String>> {
+        Ok(annotations(kube).await?.remove(self.key))
+    }
+
+    pub(crate) async fn write_text(&self, kube: &kube::Client, text: &str) -> Result<()> {
+        annotate(kube, self.key, Some(text)).await
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> Record<'_, T> {
+    pub(crate) async fn read(&self, kube: &kube::Client) -> Result<Content<T>> {
+        Ok(annotations(kube).await?.get(self.key).map_or(Content::Absent, |text| parse(self.key, text)))
+    }
+
+    pub(crate) async fn write(&self, kube: &kube::Client, value: &T) -> Result<()> {
+        annotate(kube, self.key, Some(&json!(value).to_string())).await
+    }
+}
+
+/// Reads all records with a prefix.
+pub(crate) async fn list<T: DeserializeOwned>(kube: &kube::Client, prefix: &str) -> Result<Vec<Content<T>>> {
+    let all = annotations(kube).await?;
+    Ok(all.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, text)| parse(key, text)).collect())
+}
+
+/// Returns the command with which a user removes a record.
+pub(crate) fn remove_command(key: &str) -> String {
+    format!("kubectl -n {SYSTEM} annotate lease {LEASE} {key}-")
+}
+
+fn parse<T: DeserializeOwned>(key: &str, text: &str) -> Content<T> {
+    match serde_json::from_str(text) {
+        Ok(value) => Content::Valid(value),
+        Err(error) => Content::Unparsable(Unparsable {
+            message: format!("cannot parse the annotation `{key}` on Lease {SYSTEM}/{LEASE}: {error}"),
+            hint: format!(
+                "it records a problem left by an earlier run; once that is resolved, run `{}`",
+                remove_command(key)
+            ),
+        }),
+    }
+}
+
+async fn annotations(kube: &kube::Client) -> Result<BTreeMap<String, String>> {
+    let lease = find_in::<Lease>(&format!("read the lease {LEASE}"), kube, SYSTEM, LEASE).await?;
+    Ok(lease.and_then(|lease| lease.metadata.annotations).unwrap_or_default())
+}
+
+/// Sets or removes an annotation. A merge patch changes only its key, so lanes do not overwrite each other.
+async fn annotate(kube: &kube::Client, key: &str, text: Option<&str>) -> Result<()> {
     let leases = Api::<Lease>::namespaced(kube.clone(), SYSTEM);
     let what = format!("write the lease {LEASE}");
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { key: text } } }));
-    if find(&what, leases.patch(LEASE, &PatchParams::default(), &patch)).await?.is_some() || text.is_none() {
+    let params = PatchParams::default();
+    if find(&what, leases.patch(LEASE, &params, &patch)).await?.is_some() || text.is_none() {
         return Ok(());
     }
 
-    let annotations = text.map(|text| [(key.to_string(), text)].into());
-    let metadata = ObjectMeta { name: Some(LEASE.to_string()), annotations, ..ObjectMeta::default() };
-    call(&what, leases.create(&PostParams::default(), &Lease { metadata, spec: None })).await.map(drop)
+    let metadata = ObjectMeta { name: Some(LEASE.to_string()), ..ObjectMeta::default() };
+    let empty = Lease { metadata, spec: None };
+    // Another lane can create it first.
+    unless(&[409], &what, leases.create(&PostParams::default(), &empty)).await?;
+    call(&what, leases.patch(LEASE, &params, &patch)).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    const PATH: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kup-unfinished";
+
+    #[tokio::test]
+    async fn both_records_survive_a_race_to_create_the_lease() {
+        let cluster = Cluster::new();
+        let kube = cluster.client();
+        Record::<u32>::at("a").write(&kube, &1).await.unwrap();
+
+        let missing = json!({ "kind": "Status", "code": 404, "message": "not found" });
+        cluster.answer(&format!("PATCH {PATH}"), 404, missing);
+        Record::<u32>::at("b").write(&kube, &2).await.unwrap();
+        assert_eq!(cluster.get(PATH)["metadata"]["annotations"], json!({ "a": "1", "b": "2" }));
+    }
+
+    #[tokio::test]
+    async fn an_unparsable_record_does_not_hide_the_others() {
+        let kube = Cluster::new().client();
+        Record::<str>::at("a-1").write_text(&kube, "{").await.unwrap();
+        Record::<str>::at("a-2").write_text(&kube, "2").await.unwrap();
+
+        let all = list::<u32>(&kube, "a-").await.unwrap();
+        assert!(matches!(all[..], [Content::Unparsable(_), Content::Valid(2)]));
+    }
 }

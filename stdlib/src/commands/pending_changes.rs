@@ -5,14 +5,18 @@ use engine::check::UnfinishedChange;
 use runtime::action::{PendingChange, PendingChanges};
 use runtime::session::Session;
 
+use crate::api::lease;
 use crate::commands::backup::Backup;
 use crate::commands::{file, kept_files, replace_file};
 use crate::host::FOLDER;
-use crate::leftovers::{lease, on_host};
+use crate::leftovers::on_host;
 use crate::verb::*;
 
 /// The prefix of a record's file name.
 pub(crate) const PREFIX: &str = "pending-";
+
+/// The driver parses the record, because kup 0.7.0 stored a bare run ID.
+type OnLease<'k> = lease::Record<'k, str>;
 
 pub(crate) struct Records;
 
@@ -22,7 +26,7 @@ impl PendingChanges for Records {
         let ports = &change.session.ports;
         match (change.host, &ports.kube) {
             (Some(node), _) => Host::on(ports, node).read(&path(change.name)).await,
-            (None, Some(kube)) => Ok(lease::annotations(kube).await?.remove(&key(change.name))),
+            (None, Some(kube)) => OnLease::at(&key(change.name)).read_text(kube).await,
             (None, None) => Ok(None),
         }
     }
@@ -31,7 +35,7 @@ impl PendingChanges for Records {
         let ports = &change.session.ports;
         match (change.host, &ports.kube) {
             (Some(node), _) => Host::on(ports, node).write_private(&path(change.name), record).await,
-            (None, Some(kube)) => lease::annotate(kube, &key(change.name), Some(record)).await,
+            (None, Some(kube)) => OnLease::at(&key(change.name)).write_text(kube, record).await,
             (None, None) => Ok(()),
         }
     }
@@ -40,7 +44,7 @@ impl PendingChanges for Records {
         let ports = &change.session.ports;
         match (change.host, &ports.kube) {
             (Some(node), _) => Host::on(ports, node).change(&["rm", "-f", &path(change.name)]).await,
-            (None, Some(kube)) => lease::annotate(kube, &key(change.name), None).await,
+            (None, Some(kube)) => OnLease::at(&key(change.name)).remove(kube).await,
             (None, None) => Ok(()),
         }
     }
@@ -86,5 +90,5 @@ pub(crate) fn path(name: &str) -> String {
 }
 
 fn key(name: &str) -> String {
-    format!("kup.dev/pending-{name}")
+    format!("{}{name}", lease::PENDING)
 }

@@ -5,12 +5,9 @@
 
 use serde::Serialize;
 
-use super::lease::{self, LEASE};
+use crate::api::lease::{self, AFTER, Content};
 use crate::host::hash;
 use crate::verb::*;
-
-/// The start of the key of each record.
-const PREFIX: &str = "kup.dev/after-";
 
 /// After so many attempts, a step continues without its record. The work of the user may be what brings the API back.
 const ATTEMPTS: u32 = 4;
@@ -31,32 +28,39 @@ impl Unfinished {
     }
 
     fn key(&self) -> String {
-        format!("{PREFIX}{:.12}", hash::of(format!("{}\n{}", self.attachment, self.node)))
+        format!("{AFTER}{:.12}", hash::of(format!("{}\n{}", self.attachment, self.node)))
     }
 
     /// Returns the ways to finish it.
     pub(super) fn hint(&self) -> String {
         format!(
             "to run the `after` block, run std/release or the same playbook with the same extension and \
-             settings; if you did it manually, run `kubectl -n {} annotate lease {LEASE} {}-`",
-            api::SYSTEM,
-            self.key()
+             settings; if you did it manually, run `{}`",
+            lease::remove_command(&self.key())
         )
     }
 }
 
 /// Reads all records.
 pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<Unfinished>> {
-    let annotations = lease::annotations(kube).await?;
-    let records = annotations.into_iter().filter(|(key, _)| key.starts_with(PREFIX));
-    Ok(records.filter_map(|(_, text)| serde_json::from_str(&text).ok()).collect())
+    let mut records = Vec::new();
+    for content in lease::list(kube, AFTER).await? {
+        match content {
+            Content::Valid(record) => records.push(record),
+            Content::Unparsable(record) => warn_in_step(record.warning()),
+            Content::Absent => {}
+        }
+    }
+    Ok(records)
 }
 
 /// Adds or removes the record of a step.
 async fn write(cx: &Context, is_unfinished: bool) -> Result<()> {
-    let record = Unfinished::of(cx)?;
-    let text = is_unfinished.then(|| json!(record).to_string());
-    lease::annotate(&api::client(&cx.ports)?, &record.key(), text.as_deref()).await
+    let kube = api::client(&cx.ports)?;
+    let unfinished = Unfinished::of(cx)?;
+    let key = unfinished.key();
+    let record = lease::Record::<Unfinished>::at(&key);
+    if is_unfinished { record.write(&kube, &unfinished).await } else { record.remove(&kube).await }
 }
 
 /// Implements both verbs.

@@ -14,7 +14,6 @@
 
 mod attachments;
 mod in_api;
-pub(crate) mod lease;
 pub(crate) mod on_host;
 mod release;
 

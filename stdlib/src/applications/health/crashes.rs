@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::evidence::{LONGEST_HOLD, hold};
 use super::{Health, judge};
+use crate::api::lease::{CRASHING, Content, Record};
 use crate::applications::controller::{parts, title};
 use crate::applications::pods::WorkloadId;
 use crate::applications::waiting::{Look, Obstacle};
@@ -24,7 +25,7 @@ const LONGEST_BACKOFF: Duration = Duration::from_secs(5 * 60);
 /// How many log lines a pause shows. An application's log can contain user data.
 const LOG_LINES: usize = 5;
 
-const ANNOTATION: &str = "kup.dev/crashing";
+static RECORD: Record<'static, Unresolved> = Record::at(CRASHING);
 
 /// After this time, a crash loop is no longer blamed on an earlier run.
 const REMEMBERED: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -188,8 +189,7 @@ impl Watch {
         let (name, pod, crashes) = first?;
         let (namespace, ..) = parts(&name);
 
-        let record = json!(unresolved).to_string();
-        let write = || api::lease::write(&self.kube, ANNOTATION, Some(record.clone()));
+        let write = || RECORD.write(&self.kube, &unresolved);
         if let Err(failure) = retried(&self.session.ports, write).await {
             warn_in_step(format!("could not record this regression for later runs: {}", failure.message));
         }
@@ -220,9 +220,13 @@ impl Watch {
         if !self.sees_flapping() || self.plan.steps.iter().any(Step::may_downgrade) {
             return Ok(Unresolved::default());
         }
-        let record = api::lease::read::<Unresolved>(&self.kube, ANNOTATION).await?;
-        Ok(record
-            .filter(|record| record.until > self.session.ports.clock.wall().as_secs())
-            .unwrap_or_default())
+
+        let now = self.session.ports.clock.wall().as_secs();
+        match if_available(RECORD.read(&self.kube).await)? {
+            Some(Content::Valid(record)) if record.until > now => return Ok(record),
+            Some(Content::Unparsable(record)) => self.state().warn(record.warning()),
+            Some(Content::Valid(_) | Content::Absent) | None => {}
+        }
+        Ok(Unresolved::default())
     }
 }

@@ -196,8 +196,8 @@ impl Tester {
     /// Records regressions for the run after an abort.
     pub(super) async fn save_regressions(&self, session: &Session, findings: &[Finding]) -> Result<()> {
         let baseline = self.notes().cluster.baseline.clone().unwrap_or_default();
-        let text = unresolved::record_of(&self.plan, &baseline, findings);
-        retried(&session.ports, || unresolved::write(session, text.clone())).await
+        let record = unresolved::record_of(&self.plan, &baseline, findings);
+        retried(&session.ports, || unresolved::write(session, record.as_ref())).await
     }
 
     /// The same, with a warning if this fails.

@@ -8,18 +8,20 @@ use runtime::session::Session;
 use serde::Serialize;
 
 use super::{API_SERVICE, WORKLOAD};
+use crate::api::lease::{Content, REGRESSIONS, Record};
 use crate::applications::health::listed::{Before, without_template};
 use crate::finding::ADMISSION;
 use crate::node_test::facts::{self, OK, TEST};
+use crate::playbook_id::PlaybookId;
 use crate::verb::*;
 
-const ANNOTATION: &str = "kup.dev/regressions";
+static RECORD: Record<'static, Regressions> = Record::at(REGRESSIONS);
 
 /// The annotations of an object may have 256 KiB.
 const MOST_SAVED: usize = 200;
 
 #[derive(Serialize, Deserialize)]
-struct Record {
+pub(super) struct Regressions {
     /// The title of the playbook.
     playbook: String,
     /// The regressed facts, as the baseline had them.
@@ -27,7 +29,7 @@ struct Record {
 }
 
 /// Returns the record for the places of some findings, or `None` without any.
-pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<String> {
+pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<Regressions> {
     let mut lost = Facts::new();
     // Each plan tests admission without a baseline.
     let kept = findings.iter().filter(|finding| !ADMISSION.is(finding)).take(MOST_SAVED);
@@ -44,14 +46,14 @@ pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> 
     if lost.is_empty() {
         return None;
     }
-    Some(json!(Record { playbook: plan.title.clone(), facts: lost }).to_string())
+    Some(Regressions { playbook: plan.title.clone(), facts: lost })
 }
 
 /// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
 pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
     match read(cx).await? {
-        Some(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
-        _ => Ok(()),
+        Content::Valid(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
+        Content::Valid(_) | Content::Absent | Content::Unparsable(_) => Ok(()),
     }
 }
 
@@ -63,13 +65,21 @@ pub(super) async fn inherit(
     baseline: &mut Facts,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
-    let Some(record) = retried(&cx.ports, || read(cx)).await? else { return Ok(false) };
+    let record = match retried(&cx.ports, || read(cx)).await? {
+        Content::Valid(record) => record,
+        Content::Absent => return Ok(false),
+        Content::Unparsable(record) if is_upgrade(plan) => return Err(record.failure()),
+        Content::Unparsable(record) => {
+            warnings.push(record.warning());
+            return Ok(false);
+        }
+    };
     let lost = still_lost(&record, baseline);
     if lost.is_empty() {
         return Ok(false);
     }
 
-    if record.playbook != plan.title && !is_upgrade(plan) {
+    if PlaybookId::of(&record.playbook) != PlaybookId::of(&plan.title) && !is_upgrade(plan) {
         let names = Vec::from_iter(lost.values().flat_map(|group| group.keys().cloned()));
         warnings
             .push(format!("regressions from an earlier run are still unresolved: {}", first_of(&names, 3)));
@@ -80,7 +90,7 @@ pub(super) async fn inherit(
 }
 
 /// Returns the recorded facts that are worse in a baseline.
-fn still_lost(record: &Record, baseline: &Facts) -> Facts {
+fn still_lost(record: &Regressions, baseline: &Facts) -> Facts {
     let mut lost = Facts::new();
     for (group, values) in &record.facts {
         for (name, before) in values {
@@ -104,11 +114,16 @@ fn is_upgrade(plan: &Plan) -> bool {
     plan.steps.iter().any(upgrades) && !plan.steps.iter().any(Step::may_downgrade)
 }
 
-async fn read(cx: &Context) -> Result<Option<Record>> {
-    api::lease::read(&api::client(&cx.ports)?, ANNOTATION).await
+async fn read(cx: &Context) -> Result<Content<Regressions>> {
+    let content = RECORD.read(&api::client(&cx.ports)?).await;
+    Ok(if_available(content)?.unwrap_or(Content::Absent))
 }
 
 /// Replaces or removes the record.
-pub(super) async fn write(session: &Session, text: Option<String>) -> Result<()> {
-    api::lease::write(&api::client(&session.ports)?, ANNOTATION, text).await
+pub(super) async fn write(session: &Session, regressions: Option<&Regressions>) -> Result<()> {
+    let kube = api::client(&session.ports)?;
+    match regressions {
+        Some(regressions) => RECORD.write(&kube, regressions).await,
+        None => RECORD.remove(&kube).await,
+    }
 }
