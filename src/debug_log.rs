@@ -7,8 +7,8 @@ use runtime::secret::without_secrets;
 use tracing::subscriber::Interest;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{DynFilterFn, EnvFilter, LevelFilter};
-use tracing_subscriber::fmt;
 use tracing_subscriber::prelude::*;
+use tracing_subscriber::{Registry, fmt};
 
 /// Installs the subscriber, if this process can need one. `KUP_LOG` is a filter such as `debug`.
 pub(crate) fn install(executes_a_run: bool) {
@@ -17,15 +17,20 @@ pub(crate) fn install(executes_a_run: bool) {
         return;
     }
 
-    let to_stderr =
-        filter.map(|filter| fmt::layer().with_ansi(false).with_writer(|| Message(print)).with_filter(filter));
     let interest =
         |event: &Metadata<'_>| if belongs_in_file(event) { Interest::sometimes() } else { Interest::never() };
-    let is_logged = DynFilterFn::new(|event, _| debug::is_open() && belongs_in_file(event))
+    let is_logged = DynFilterFn::<Registry, _>::new(|event, _| debug::is_open() && belongs_in_file(event))
         .with_callsite_filter(interest)
         .with_max_level_hint(LevelFilter::DEBUG);
-    let to_file = fmt::layer().with_ansi(false).with_writer(|| Message(debug::append)).with_filter(is_logged);
-    tracing_subscriber::registry().with(to_stderr).with(to_file).init();
+    let to_file = fmt::layer::<Registry>().with_ansi(false).with_writer(|| Message(debug::append));
+
+    if let Some(filter) = filter {
+        let to_stderr = fmt::layer().with_ansi(false).with_writer(|| Message(print)).with_filter(filter);
+        Registry::default().with(to_file.with_filter(is_logged)).with(to_stderr).init();
+    } else {
+        // With a per-layer filter, a simulation would still build each span and message, only to discard it.
+        Registry::default().with(to_file.and_then(is_logged)).init();
+    }
 }
 
 /// The debug events of libraries are left out, because they can quote the bodies of requests.
