@@ -471,7 +471,11 @@ impl RunSummary {
 
     /// A node can also pass its test in a rollback, without a new attempt of the step that has failed.
     fn forget_failed_tests(&mut self, plan: &Plan, node: &str) {
-        let tests = self.steps.iter_mut().filter(|(id, _)| plan.step(**id).tested_node() == Some(node));
+        if self.failure_count == 0 {
+            return;
+        }
+        let failed_steps = self.steps.iter_mut().filter(|(_, step)| !step.failures.is_empty());
+        let tests = failed_steps.filter(|(id, _)| plan.step(**id).tested_node() == Some(node));
         for failed in tests.flat_map(|(_, test)| &mut test.failures) {
             failed.is_current = false;
         }
