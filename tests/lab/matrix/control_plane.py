@@ -115,12 +115,15 @@ def until_not_killed(trial, code: int, command: str) -> int:
 
 
 def kills(trial) -> None:
-    """std/kubeadm-minor, with ten kills of kup while control plane nodes leave service, restart and return"""
-    trial.watcher = Killer(["work_found", "step_waiting"], KILLS)
+    """std/kubeadm-minor, with up to ten kills of kup while control plane nodes leave service, restart and return"""
+    # Without HA, only kubeadm and the kubelet restart are sure to have work on each node.
+    planes = len(trial.cluster.planes)
+    count = KILLS if planes >= 3 else 2 * planes
+    trial.watcher = Killer(["work_found", "step_waiting"], count)
     with renewing_certificates(trial.cluster):
         code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters())
         code = until_not_killed(trial, code, "resume")
-        assert (code, len(trial.pauses)) == (0, KILLS), f"the run ends with {code} after {len(trial.pauses)} kills"
+        assert (code, len(trial.pauses)) == (0, count), f"the run ends with {code} after {len(trial.pauses)} kills"
     trial.passed.append("std/kubeadm-minor")
     trial.expect(trial.new)
 
