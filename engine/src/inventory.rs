@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::component::is_combined;
+use crate::selection::WORKERS;
 use crate::upgrade_path::{ReleaseTable, UpgradeStop};
 
 /// A snapshot of a cluster, or of a list of plain hosts.
@@ -29,6 +30,9 @@ pub struct Inventory {
     /// Nodes of the cluster that a user has excluded. The run neither reads nor changes them.
     #[serde(rename = "left_out", default, skip_serializing_if = "Vec::is_empty")]
     pub excluded: Vec<String>,
+    /// The [`Node::selectors`] of the nodes that were excluded from the start.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub excluded_selectors: BTreeMap<String, BTreeSet<String>>,
     /// The only nodes for which an `each` has lanes, or none if it has lanes for all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only: Vec<String>,
@@ -217,14 +221,27 @@ impl Node {
     }
 
     /// Returns the name of the pool in which a batch counts the node. Nodes with GPUs or with Windows are a separate pool, because
-    /// their pods cannot move to the others. Without a label for the pool, a role such as `ingress` counts.
+    /// their pods cannot move to the others.
     pub fn batch_pool(&self) -> String {
-        let roles = self.labels.keys().filter_map(|label| label.strip_prefix("node-role.kubernetes.io/"));
-        let role = roles.filter(|role| !["worker", "node"].contains(role)).min().unwrap_or_default();
-        let name = [self.pool(), self.first_of(MORE_POOLS), role].into_iter().find(|name| !name.is_empty());
         let gpu = (self.gpu > 0).then_some("with GPUs");
         let windows = self.windows.then_some("with Windows");
-        [name.or(Some("workers")), gpu, windows].into_iter().flatten().collect::<Vec<&str>>().join(" ")
+        [Some(self.pool_name()), gpu, windows].into_iter().flatten().collect::<Vec<&str>>().join(" ")
+    }
+
+    /// Returns the name of a worker's pool. Without a pool label, a role such as `ingress` counts.
+    pub fn pool_name(&self) -> &str {
+        let roles = self.labels.keys().filter_map(|label| label.strip_prefix("node-role.kubernetes.io/"));
+        match self.labeled_pool() {
+            "" => roles.filter(|role| !["worker", "node"].contains(role)).min().unwrap_or(WORKERS),
+            pool => pool,
+        }
+    }
+
+    pub(crate) fn labeled_pool(&self) -> &str {
+        match self.pool() {
+            "" => self.first_of(MORE_POOLS),
+            pool => pool,
+        }
     }
 
     fn first_of(&self, labels: impl IntoIterator<Item = &'static str>) -> &str {

@@ -23,6 +23,7 @@ pub mod plan;
 pub mod problem;
 pub mod retry;
 pub mod scheduler;
+pub mod selection;
 pub mod sent;
 pub mod shell;
 mod shell_template;

@@ -511,7 +511,7 @@ pub(crate) struct RunCommand {
 pub(crate) struct ResumeArgs {
     /// Run ID [default: the latest run].
     pub(crate) run: Option<String>,
-    /// Exclude a worker from the rest of the run. Can be repeated.
+    /// Exclude a worker or pool from the rest of the run. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
     /// Change a setting for the rest of the run, e.g. `drain_timeout=1h`. Can be repeated.

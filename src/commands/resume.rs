@@ -43,6 +43,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     if let Some(exit) = exit_if_over(cli, &saved)? {
         return Ok(exit);
     }
+    let without = &saved.stored.inventory.select(without);
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     let later = LaterRuns::of(&cli.context, &saved);
     let direction =

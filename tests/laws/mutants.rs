@@ -16,6 +16,7 @@ const PARAMETERS: &[(&str, Given)] = &[
     ("kubeadm-minor", WITH_EVERYTHING),
     // Without its check, this playbook also upgrades to another minor version.
     ("kubeadm-patch", WITH_EVERYTHING),
+    ("os-patch", &[("patch_control_plane", "true")]),
     ("workers-only", &[("container_runtime", "auto")]),
 ];
 
@@ -174,6 +175,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("move to cgroups", "write file |", OLD_CGROUPS),
     ("node-replace", "without reset node", "`join node` refuses a host that was not reset"),
     ("os-patch", "without patch os", "the old packages still work"),
+    ("os-patch", "control_plane | workers", CONTROL_PLANE_AND_WORKER),
     ("os-patch", "workers | gpu", "each loop has its own workers and its own batch"),
     ("os-patch", "patch os | patch os", "each loop has its own workers and its own batch"),
     ("patch os", "drain | os upgrade", "`os upgrade` can run on a node in service"),

@@ -42,7 +42,7 @@ pub(crate) fn command(saved: &RunRecord, leftovers: &[String]) -> Option<Proposa
     let old = saved.run_options().or_else(|| (!saved.is_simulated()).then(RunOptions::default))?;
     let mut args = RunOptions {
         file: Some(PLAYBOOK.into()),
-        without: old.without.clone(),
+        without: saved.stored.inventory.select(&old.without),
         sim: old.sim.clone(),
         ssh: old.ssh.clone(),
         hosts: old.hosts.clone(),

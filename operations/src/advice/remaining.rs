@@ -27,6 +27,7 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
         return None;
     }
     let mut args = saved.run_options()?;
+    args.without = saved.stored.inventory.select(&args.without);
     args.without.retain(|node| !nodes.contains(node));
     let purpose = format!("repeat the run on {}", first_of(&only));
     Some(Proposal::new_run(RunOptions { only, ..args }, purpose))

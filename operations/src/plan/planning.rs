@@ -30,9 +30,10 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::checks::{gone, in_place, needs, symptoms};
+use crate::plan::checks::{gone, in_place, needs, only, symptoms};
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::names::step_name;
+use crate::plan::reasons::Reason;
 use crate::plan::timetable::Timetable;
 use crate::plan::{accept, applications};
 use crate::record::cluster_name::ClusterName;
@@ -72,6 +73,8 @@ pub struct Planned {
     pub violations: Vec<Violation>,
     /// The nodes that do not answer, although the plan can run without them.
     pub lost: Vec<UnreachableNode>,
+    /// The warnings about the nodes of `--only`.
+    pub(super) selection_warnings: Vec<Reason>,
     /// The steps that cannot send their message, each with the reason.
     pub(super) unsendable: Vec<(String, String)>,
     /// The forecast for its drains; empty until a command asks for it.
@@ -159,8 +162,8 @@ impl Planned {
 pub enum Refusal {
     /// The cluster cannot be read.
     Inventory(InventoryError),
-    /// An accepted finding is about a node that does not exist.
-    Accepted {
+    /// The nodes of `--accept` or `--only` do not fit the cluster or the playbook.
+    Usage {
         /// The error message.
         message: String,
         /// The suggestion. It can be empty.
@@ -218,12 +221,14 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
             .map_err(Refusal::Inventory)?;
     stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
-        .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
+        .map_err(|e| Refusal::Usage { message: e.message, hint: e.hints.concat() })?;
 
     if let Some(error) = gone::unknown_node(&read_only(ports.clone()), program, given, &inventory).await {
         return Err(Refusal::Params(vec![error]));
     }
+    let given = &only::with_implied(program, given, &inventory);
     let mut plan = expand(program, given, &inventory)?;
+    let selection_warnings = only::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
     let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
@@ -274,6 +279,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         risks,
         violations,
         lost,
+        selection_warnings,
         unsendable,
         drains: PlanForecast::default(),
         durations: Durations::default(),
@@ -302,7 +308,8 @@ fn needs_login(
         return true;
     }
 
-    let shown = Inventory { only: only.to_vec(), ..shown.clone() };
+    let shown = Inventory { only: shown.select(only), ..shown.clone() };
+    let given = &only::with_implied(program, given, &shown);
     let Ok(values) = params::resolve(program, given, &shown) else { return true };
     let Ok(plan) = plan::build(program, &shown, &values) else { return true };
     plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown, &crate::library::actions())

@@ -123,7 +123,7 @@ impl RunRequest {
     pub fn error(&self, cx: &Context, refusal: Refusal) -> Error {
         match refusal {
             Refusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
-            Refusal::Accepted { message, hint } => Error::usage(message).hint(hint),
+            Refusal::Usage { message, hint } => Error::usage(message).hint(hint),
             Refusal::Params(wrong) => {
                 wrong.iter().for_each(|error| cx.report(Notice::Error(&params::explained(error))));
                 Error::reported(Exit::Usage)

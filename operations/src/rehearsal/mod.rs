@@ -427,7 +427,7 @@ fn only_input(is_rollback: bool) -> mpsc::Receiver<Input> {
 fn messages(refusal: Refusal) -> Vec<String> {
     match refusal {
         Refusal::Inventory(error) => vec![error.to_string()],
-        Refusal::Accepted { message, .. } => vec![message],
+        Refusal::Usage { message, .. } => vec![message],
         Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
         Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
         Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],

@@ -59,7 +59,10 @@ impl KnownCluster {
             Ok((read.map_err(|error| Error::of(Exit::Environment, error.hinted()))?, name))
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
-        let inventory = inventory.without(&args.without);
+        let mut without = inventory.select(&args.without);
+        // The plan explains why the control plane cannot be excluded.
+        without.retain(|name| inventory.nodes.get(name).is_some_and(|node| node.is_worker()));
+        let inventory = inventory.without(&without);
         must_not_run_talos(&inventory).map_err(|error| Error::of(Exit::Environment, error.hinted()))?;
         let version =
             inventory.version.clone().ok_or_else(|| unknown("the API server reports no version"))?;

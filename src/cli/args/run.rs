@@ -51,10 +51,10 @@ pub(crate) struct RunArgs {
     /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) path: Vec<PathBuf>,
-    /// Exclude a worker, e.g. a broken one. Can be repeated.
+    /// Exclude a worker or a node pool. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
-    /// Limit per-node steps to these nodes, e.g. w6,w7.
+    /// Limit per-node steps to these nodes or pools, e.g. w6,w7 or control-plane.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// Use a simulated cluster, e.g. 1+2@v1.36.8. The cluster spec is CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID to reuse a simulated run's cluster.

@@ -32,6 +32,13 @@ pub async fn hosts_at(
         return Err(error::with_hint("`--ssh` needs a cluster", "provide a kubeconfig, or omit `--ssh`"));
     };
     let mut nodes = list(kube).await.map_err(error::api)?.nodes;
+    let mut without = without.to_vec();
+    if without.iter().any(|name| nodes.iter().all(|node| node.name != *name)) {
+        // The nodes of an excluded pool need no address.
+        let mut inventory = super::cluster(kube).await.map_err(error::api)?;
+        super::join(&mut inventory, &hosts)?;
+        without = inventory.select(&without);
+    }
     nodes.retain(|node| !without.contains(&node.name) && hosts.iter().all(|host| host.name != node.name));
 
     let found = destinations(&nodes, destination).map_err(error::of)?;

@@ -20,6 +20,15 @@ const COMPARED: usize = 20;
 pub struct InventoryError(Vec<Hinted>);
 
 impl InventoryError {
+    /// Adds a hint that lists the pools.
+    pub(super) fn with_pools(mut self, inventory: &Inventory) -> InventoryError {
+        let pools: IndexSet<String> = inventory.nodes.values().flat_map(Node::selectors).collect();
+        if let Some(last) = self.0.last_mut() {
+            last.hints.push(format!("these pools are also accepted: {}", Vec::from_iter(pools).join(", ")));
+        }
+        self
+    }
+
     /// Returns all problems as one, with a line for each message.
     pub fn hinted(self) -> Hinted {
         let (lines, hints): (Vec<_>, Vec<_>) = self.0.into_iter().map(|one| (one.message, one.hints)).unzip();

@@ -410,19 +410,20 @@ fn leave_out(
     machines: &node_identity::Machines,
     now: Duration,
 ) -> Result<(), InventoryError> {
-    let is_there = |name: &&String| inventory.nodes.contains_key(*name);
-    let (there, strays): (Vec<&String>, Vec<&String>) = without.iter().partition(is_there);
-    error::expect_nodes("excluded node", &strays, inventory)?;
-    for name in there {
+    for name in &select(inventory, "excluded node", without)? {
         if inventory.nodes.get(name).is_some_and(|node| node.role() != "worker") {
+            if !without.contains(name) {
+                let text = format!("`--without` includes {name}, but the other nodes depend on it");
+                return Err(error::with_hint(&text, "select the other nodes instead, e.g. `--only workers`"));
+            }
             return Err(error::needed(
                 inventory,
                 name,
                 machines.get(name).and_then(|seen| seen.absence(now)),
             ));
         }
-        // The user may give the same name twice.
         let Some(node) = inventory.nodes.shift_remove(name) else { continue };
+        inventory.excluded_selectors.insert(node.name.clone(), node.selectors());
         inventory.excluded.push(node.name);
     }
     Ok(())
@@ -430,11 +431,16 @@ fn leave_out(
 
 /// Limits a run to some nodes of the inventory. The others stay in it, because checks and laws must see the whole cluster.
 pub fn limit(inventory: &mut Inventory, only: &[String]) -> Result<(), InventoryError> {
-    let is_known = |name: &String| inventory.nodes.contains_key(name) || inventory.excluded.contains(name);
-    let strays: Vec<&String> = only.iter().filter(|name| !is_known(name)).collect();
-    error::expect_nodes("selected node", &strays, inventory)?;
-    inventory.only = only.to_vec();
+    inventory.only = select(inventory, "selected node", only)?;
     Ok(())
+}
+
+/// Returns the nodes that the names of `--only` or `--without` stand for.
+fn select(inventory: &Inventory, what: &str, names: &[String]) -> Result<Vec<String>, InventoryError> {
+    let nodes = inventory.select(names);
+    let strays: Vec<&String> = nodes.iter().filter(|name| !inventory.has_node(name)).collect();
+    error::expect_nodes(what, &strays, inventory).map_err(|error| error.with_pools(inventory))?;
+    Ok(nodes)
 }
 
 #[cfg(test)]
@@ -627,7 +633,8 @@ mod tests {
         let error = without(&["w22"]).await.unwrap_err();
         assert_eq!(
             error,
-            "excluded node `w22` is not a node in the cluster\nhint: did you mean node `w2`? If `w22` was deleted, just omit it"
+            "excluded node `w22` is not a node in the cluster\nhint: did you mean node `w2`? If `w22` was deleted, just omit it\n\
+             hint: these pools are also accepted: control-plane, workers"
         );
     }
 

@@ -10,6 +10,7 @@ pub(super) mod operator_commands;
 mod resumed_waits;
 pub(super) mod run_key;
 mod run_screen;
+mod selected_nodes;
 mod signals;
 mod stops;
 mod telemetry;

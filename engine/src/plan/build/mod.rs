@@ -12,6 +12,7 @@ mod handlers;
 mod hooks;
 mod missing_facts;
 mod node_settings;
+mod node_state;
 mod node_tests;
 mod overlap;
 mod own_refusal;
@@ -55,6 +56,7 @@ use crate::claim::Name;
 use crate::inventory::Inventory;
 
 pub(crate) use self::missing_facts::refuse_missing_facts;
+pub use self::node_state::reads_selected_state;
 pub use self::unmatched::unmatched_attachments;
 
 /// The result of planning a part of a playbook.
@@ -592,6 +594,7 @@ struct Cluster<'p> {
     /// The facts among these that were read since this set was last cleared.
     read: RefCell<BTreeSet<(String, String)>>,
     has_read_host_facts: Cell<bool>,
+    has_read_selected_state: Cell<bool>,
 }
 
 impl<'p> Cluster<'p> {
@@ -601,6 +604,7 @@ impl<'p> Cluster<'p> {
             changing: ensured.map(|claim| claim.fact.as_str()).collect(),
             read: RefCell::default(),
             has_read_host_facts: Cell::default(),
+            has_read_selected_state: Cell::default(),
             inventory,
             pool_sizes: super::batches::pool_sizes(inventory),
             sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
@@ -630,10 +634,12 @@ impl Facts for Cluster<'_> {
         if self.inventory.host_facts().contains(&fact) {
             self.has_read_host_facts.set(true);
         }
+        self.note_read(node, fact);
         self.inventory.fact(node, fact)
     }
 
     fn label(&self, node: &str, key: &str) -> Option<String> {
+        self.note_read(node, "label");
         self.inventory.label(node, key)
     }
 

@@ -13,6 +13,7 @@ pub(super) mod in_place;
 mod logins;
 pub(super) mod losses;
 pub(super) mod needs;
+pub(super) mod only;
 mod outages;
 mod pace;
 mod repeats;
@@ -27,6 +28,7 @@ use super::reasons::{Reason, ranked};
 
 /// Each source of warnings. If two report the same finding, the earlier one keeps it.
 const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
+    only::warnings,
     steps::failing_now,
     steps::warnings_of_checks,
     steps::risks,

@@ -46,9 +46,9 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
         }
     }
 
-    if !args.only.is_empty()
-        && BTreeSet::from_iter(&args.only) != BTreeSet::from_iter(&saved.stored.inventory.only)
-    {
+    let inventory = &saved.stored.inventory;
+    let only = inventory.select(&args.only);
+    if !only.is_empty() && BTreeSet::from_iter(&only) != BTreeSet::from_iter(&inventory.only) {
         return Err("it covers different nodes".into());
     }
     if let Some(first) = load_run_options(&saved.folder) {
@@ -61,7 +61,8 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
     }
 
     let excluded = saved.left_out();
-    changes.without = args.without.iter().filter(|node| !excluded.contains(node)).cloned().collect();
+    changes.without = inventory.select(&args.without);
+    changes.without.retain(|node| !excluded.contains(node));
     for node in &changes.without {
         must_be_excludable(saved, node).map_err(|error| error.message)?;
     }

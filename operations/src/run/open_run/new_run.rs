@@ -27,7 +27,9 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     let given = request.given().ok()?;
     let mut args = request.args.clone();
 
-    let mut has_other_nodes = !args.only.is_empty() && args.only != first.only;
+    let inventory = &saved.stored.inventory;
+    let mut has_other_nodes =
+        !args.only.is_empty() && inventory.select(&args.only) != inventory.select(&first.only);
     for param in request.program.params.iter().filter(|param| matches!(param.ty, Type::Node | Type::Nodes)) {
         if let Some(value) = given.get(&param.name) {
             has_other_nodes |= value.value(&param.ty).ok().as_ref() != saved.plan().params.get(&param.name);
@@ -42,8 +44,11 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
             args.with.push(extension);
         }
     }
-    for node in first.without {
-        if !args.without.contains(&node) && !args.only.contains(&node) {
+    // A pool in `--only` ends the exclusion of that pool, but not of a single broken node in it.
+    let kept: Vec<String> = first.without.into_iter().filter(|name| !args.only.contains(name)).collect();
+    let excluded = inventory.select(&args.without);
+    for node in inventory.select(&kept) {
+        if !excluded.contains(&node) && !args.only.contains(&node) {
             args.without.push(node);
         }
     }
