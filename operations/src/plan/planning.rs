@@ -87,6 +87,8 @@ pub struct Planned {
     pub address_holder: Option<String>,
     /// The NodePorts that the node tests connect to.
     pub node_ports: Option<String>,
+    /// The node that kup is running on, if the plan can reboot it.
+    pub(super) local_node: Option<String>,
     /// Whether kup has rehearsed it.
     pub is_rehearsed: bool,
     /// The notes and warnings of its rehearsal; empty until a command asks for it.
@@ -286,6 +288,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         times: None,
         address_holder: None,
         node_ports: None,
+        local_node: None,
         is_rehearsed: false,
         rehearsed: Rehearsed::default(),
         session: Session { ports: ports.clone(), ..session },

@@ -14,6 +14,7 @@ use crate::environment::{Environment, sudo};
 use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
 use crate::options::{GlobalOptions, RunOptions};
+use crate::plan::checks::local_node;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::plan::{accept, logins, params};
 use crate::playbook::compile;
@@ -111,6 +112,9 @@ impl RunRequest {
             needs_sudo: self.environment.is_real(),
         };
         let mut planned = planning::plan(ports, request).await?;
+        if self.environment.is_real() {
+            planned.local_node = local_node::find(&planned).await;
+        }
         let Planned { blockers, fails_now, risks, .. } = &mut planned;
         for (_, failure) in blockers.iter_mut().chain(fails_now).chain(risks) {
             failure.hint = other_upgrades::with_settings(&failure.hint, &self.args);

@@ -39,7 +39,7 @@ pub use error::{InventoryError, UnreachableNode, api as api_error, expiry_hint};
 pub use listing::{ClusterListing, ListedNode, guess, list};
 pub use login::needs_login;
 pub(crate) use node_identity::HostIdentity;
-pub use node_identity::{ChangedNode, changed_nodes};
+pub use node_identity::{ChangedNode, changed_nodes, local_node};
 pub use other_tools::must_not_run_talos;
 pub(crate) use roles::addresses as server_addresses;
 pub use roles::etcd_servers;

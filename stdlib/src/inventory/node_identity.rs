@@ -217,6 +217,23 @@ async fn is_copy(ports: &Ports, node: &Node, shown: &HostIdentity) -> bool {
     true
 }
 
+/// Returns the node among these that kup is running on. Clones share a machine ID, and nodes in containers share their host's
+/// boot ID, so both must match. If kup itself is in a container without a machine ID, the boot ID decides.
+pub async fn local_node(ports: &Ports, mut nodes: Vec<&Node>) -> Option<String> {
+    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_string();
+    let own_machine = read("/etc/machine-id");
+    let own_boot = read(BOOT);
+    // Only Linux has a boot ID.
+    if own_boot.is_empty() {
+        return None;
+    }
+
+    nodes.retain(|node| own_machine.is_empty() || node.machine_id == own_machine);
+    let boots = join_all(nodes.iter().map(|node| boot(ports, node, false))).await;
+    let found = boots.iter().position(|boot| *boot == own_boot)?;
+    Some(nodes[found].name.clone())
+}
+
 /// A node of a resumed run that is now another machine than when the run started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangedNode {

@@ -9,6 +9,7 @@ mod drains;
 mod every_warning;
 mod hidden_settings;
 mod judge;
+mod local_node;
 mod needs;
 mod offers;
 mod other_tools;

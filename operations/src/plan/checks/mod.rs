@@ -10,6 +10,7 @@ pub mod drains;
 pub(super) mod gone;
 mod hosts;
 pub(super) mod in_place;
+pub(super) mod local_node;
 mod logins;
 pub(super) mod losses;
 pub(super) mod needs;
@@ -33,6 +34,7 @@ const WARNINGS: &[fn(&Planned) -> Vec<Reason>] = &[
     steps::warnings_of_checks,
     steps::risks,
     steps::broken_laws,
+    local_node::warning,
     drains::blocked_drains,
     drains::pauses,
     bypass::warnings,

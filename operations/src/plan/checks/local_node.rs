@@ -1,0 +1,45 @@
+//! Warns if a plan reboots the machine that kup is running on.
+
+use std::collections::HashSet;
+
+use dsl::program::Kind;
+use engine::claim::Name;
+use engine::plan::Step;
+
+use crate::plan::own_commands::OwnCommands;
+use crate::plan::planning::Planned;
+use crate::plan::reasons::{Reason, Topic};
+
+/// Returns the node that kup is running on, if the plan can reboot it.
+pub(in crate::plan) async fn find(planned: &Planned) -> Option<String> {
+    // The drain moves kup's pod to another node, where the run continues.
+    if runtime::pod::uid().is_some() {
+        return None;
+    }
+
+    let rebooted: HashSet<&str> = reboots(planned).filter_map(|step| step.node.as_deref()).collect();
+    let nodes = planned.session.inventory.nodes.values().filter(|node| rebooted.contains(node.name.as_str()));
+    stdlib::inventory::local_node(&planned.session.ports, nodes.collect()).await
+}
+
+pub(super) fn warning(planned: &Planned) -> Vec<Reason> {
+    let Some(node) = &planned.local_node else { return Vec::new() };
+    let is_certain = reboots(planned).any(|step| step.node.as_ref() == Some(node) && !step.maybe);
+    let (topic, will) = if is_certain { (Topic::Pause, "will") } else { (Topic::PossiblePause, "may") };
+
+    let mut text = format!("kup is running on this node, and {will} reboot it. The reboot stops kup");
+    if planned.plan.steps.iter().any(|step| step.drains() && step.node.as_ref() == Some(node)) {
+        text += &format!(", and {node} stays cordoned");
+    }
+    let fix = format!("after the reboot, run `kup resume` on {node}; or start this run on another machine");
+    vec![Reason::new(topic, node, text).with_fix(fix)]
+}
+
+/// Returns the steps that can reboot their node, including the user's commands.
+fn reboots(planned: &Planned) -> impl Iterator<Item = &Step> {
+    planned.plan.steps.iter().filter(|step| step.changes()).filter(|step| {
+        Name::Kernel.is_in(&step.ensures)
+            || (step.kind == Kind::Command
+                && OwnCommands::of(step, &planned.session.playbook_dir).stop_their_node())
+    })
+}
