@@ -228,3 +228,20 @@ fn the_end_of_a_run_says_what_a_node_that_was_left_out_holds_up() {
     kup.run("resume --yes --without w2").exits(0).says(warning);
     kup.run("report").prints(warning);
 }
+
+#[test]
+fn a_failed_attempt_stays_red_after_the_repair() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F71@w1 --yes").exits(3);
+    kup.run("runs repair w1").exits(0);
+    kup.run("resume --yes").exits(0);
+
+    let page = page(&kup);
+    let colors = |node: &str| {
+        let row = page.lines().find(|line| line.contains(&format!("\"row\"><b>{node}</b>"))).unwrap();
+        let tests = row.split("<i class=\"").filter(|bar| bar.contains("title=\"try node ("));
+        Vec::from_iter(tests.map(|bar| bar.split('"').next().unwrap()))
+    };
+    assert_eq!(colors("w1"), ["failed", "looked"]);
+    assert_eq!(colors("w2"), ["looked"]);
+}

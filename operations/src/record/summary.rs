@@ -593,6 +593,11 @@ impl StepSummary {
         self.periods.iter().filter(move |period| period.activity == activity)
     }
 
+    /// Returns whether a period ended with a failure, even if a later attempt succeeded.
+    pub fn failed_in(&self, period: &Period) -> bool {
+        self.failures.iter().any(|failed| period.to == Some(failed.at))
+    }
+
     /// Returns since when the current attempt has been waiting, even if the reason has changed.
     pub fn waits_since(&self) -> Option<u64> {
         let of_attempt = self.periods.iter().rev().take_while(|period| period.activity == Activity::Waiting);

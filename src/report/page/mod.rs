@@ -343,7 +343,7 @@ fn background(out: &mut String, history: &History, axis: &Axis) {
 fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
     let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
-        Activity::Running if step.failed => ("failed", String::new()),
+        Activity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),
         Activity::Running => (result(step).0, String::new()),
         Activity::Waiting => ("waits", format!(" waiting: {}", period.reason)),
         Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
