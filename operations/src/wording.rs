@@ -1,5 +1,7 @@
 //! Writes numbers, lists and times as all messages of kup have them.
 
+use dsl::program::Kind;
+use engine::plan::Step;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -13,6 +15,28 @@ pub fn first_of(names: &[String]) -> String {
     let (named, rest) = names.split_at(names.len().min(3));
     let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
     named.join(", ") + &more
+}
+
+/// Returns the short name of a step for screens. It uses the manual's term where only playbook authors know the verb.
+pub fn step_label(step: &Step) -> String {
+    let text = step.short_text();
+    let is_baseline = step.prepares && step.ensures.iter().any(|claim| claim.parts().0 == "workloads");
+    match text.strip_prefix(&step.action) {
+        Some(rest) if step.kind == Kind::NodeTest => format!("node test{rest}"),
+        Some("") if is_baseline => "workload baseline".to_string(),
+        Some(_) | None => text,
+    }
+}
+
+/// Returns the name of a pool for screens. Plans and JSON keep the released names, such as `gpu with GPUs`.
+pub fn pool_label(pool: &str) -> String {
+    match pool.split_once(" with ") {
+        Some(("workers", "GPUs")) => "GPU workers".to_string(),
+        Some(("workers", "Windows")) => "Windows workers".to_string(),
+        Some((name, "GPUs")) if name.to_lowercase().contains("gpu") => name.to_string(),
+        Some((name, traits)) => format!("{name} ({})", traits.replace(" with ", ", ")),
+        None => pool.to_string(),
+    }
 }
 
 /// Replaces the name of a node with `*`, where it is a separate word.

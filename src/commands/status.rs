@@ -12,7 +12,7 @@ use operations::record::later_runs::LaterRuns;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::run::cluster_notes;
-use operations::wording::{count, first_of, said_by, took, utc_time};
+use operations::wording::{count, first_of, said_by, step_label, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
@@ -290,7 +290,7 @@ fn active_kinds(run: &Snapshot<'_>) -> Vec<String> {
     let mut kinds: IndexMap<String, Vec<String>> = IndexMap::new();
     for (id, how) in active_steps(run) {
         let step = plan.step(id);
-        kinds.entry(format!("{}: {how}", step.short_text())).or_default().extend(step.node.clone());
+        kinds.entry(format!("{}: {how}", step_label(step))).or_default().extend(step.node.clone());
     }
 
     let mut lines = Vec::new();

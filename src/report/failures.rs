@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{Activity, Attempt, FailedAttempt, RunSummary};
-use operations::wording::{first_of, took, without_node};
+use operations::wording::{first_of, step_label, took, without_node};
 use operations::{one_line, printable};
 use stdlib::host::cause;
 
@@ -41,7 +41,7 @@ impl FailureRows<'_> {
     pub(super) fn pattern(&self, step: StepId, failed: &FailedAttempt) -> String {
         let plan = self.scheduler.plan();
         let how = how(self.scheduler, self.summary, step, failed);
-        let text = format!("{} {how}: {}", plan.step(step).short_text(), root_cause(&failed.failure));
+        let text = format!("{} {how}: {}", step_label(plan.step(step)), root_cause(&failed.failure));
         without_node(&text, plan.subject(step).unwrap_or_default())
     }
 
@@ -50,7 +50,7 @@ impl FailureRows<'_> {
         let plan = self.scheduler.plan();
         let how = how(self.scheduler, self.summary, step, failed);
         let room = self.rows.text_width().saturating_sub(how.len() + 1);
-        let name = self.rows.layout.shorten(&one_line(&plan.step(step).short_text()), room);
+        let name = self.rows.layout.shorten(&one_line(&step_label(plan.step(step))), room);
 
         let periods = self.summary.steps.get(&step).map_or(&[][..], |step| step.periods.as_slice());
         let activity =

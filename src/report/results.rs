@@ -19,7 +19,7 @@ use operations::plan::names::stage;
 use operations::plan::verdict::only_checks;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, StepResult};
-use operations::wording::{count, took, without_node};
+use operations::wording::{count, step_label, took, without_node};
 
 use super::Report;
 use super::failures::{FailureRows, root_cause};
@@ -131,7 +131,7 @@ impl Results {
             }
 
             Event::StepDone { step, .. } if self.shows_steps && plan.step(*step).kind == Kind::NodeTest => {
-                self.row_of_tests(plan, *step)
+                self.row_of_tests(*step)
             }
             Event::StepDone { step, .. } if self.shows_steps => Some(self.step_row(plan, *step)),
             Event::StepDone { step, .. } => {
@@ -234,7 +234,7 @@ impl Results {
 
     /// Returns the whole result of a step, with its warnings.
     fn step_row(&self, plan: &Plan, id: StepId) -> String {
-        let mut text = one_line(&plan.step(id).short_text());
+        let mut text = one_line(&step_label(plan.step(id)));
         let outcome = self.outcome(id);
         if !outcome.is_empty() {
             text.push_str(&format!(": {DIM}{outcome}{RESET}"));
@@ -249,15 +249,14 @@ impl Results {
     }
 
     /// Returns the row for the tests of all nodes, if this one was the last.
-    fn row_of_tests(&self, plan: &Plan, last: StepId) -> Option<String> {
+    fn row_of_tests(&self, last: StepId) -> Option<String> {
         let state_of = |id: &StepId| self.scheduler.state().step(*id).state;
         if !self.tests.iter().rev().all(|id| matches!(state_of(id), StepState::Done | StepState::Skipped)) {
             return None;
         }
         let passed = self.tests.iter().filter(|id| state_of(id) == StepState::Done).count();
         let except = if self.summary.regressions.is_empty() { "" } else { ", with accepted regressions" };
-        let text =
-            format!("{}: {DIM}{} passed{except}{RESET}", plan.step(last).action, count(passed, "node"));
+        let text = format!("node test: {DIM}{} passed{except}{RESET}", count(passed, "node"));
         Some(self.rows().long(WENT_WELL, &self.parts.all[self.parts.of_step(last)].name, &text))
     }
 
@@ -403,7 +402,7 @@ impl Results {
 
         let mut outcomes = IndexSet::new();
         for id in steps {
-            let name = one_line(&plan.step(*id).short_text());
+            let name = one_line(&step_label(plan.step(*id)));
             outcomes.insert(match self.outcome(*id) {
                 outcome if outcome.is_empty() => name,
                 outcome if plan.step(*id).kind == Kind::Query => format!("{name}: {outcome}"),
@@ -467,7 +466,7 @@ impl Results {
         }
 
         let rows = self.rows();
-        let name = rows.layout.shorten(&one_line(&step.short_text()), rows.text_width());
+        let name = rows.layout.shorten(&one_line(&step_label(step)), rows.text_width());
         Some(rows.long(
             TROUBLE,
             &self.parts.name_for(plan, id),
@@ -538,8 +537,8 @@ fn only_helps(step: &Step) -> bool {
 
 /// Returns a step with its named arguments as words: `etcd snapshot into ./snapshots`.
 fn in_words(step: &Step) -> String {
-    let name = step.short_text();
-    let arguments = step.text.strip_prefix(&name).unwrap_or_default();
+    let name = step_label(step);
+    let arguments = step.text.strip_prefix(&step.short_text()).unwrap_or_default();
     let words: Vec<String> = arguments.split(' ').map(|word| word.replacen('=', " ", 1)).collect();
 
     // A text in quotes can be a command, which must stay as it is.
@@ -556,7 +555,7 @@ fn names_of(plan: &Plan, steps: &[StepId]) -> IndexSet<String> {
     let mut names = IndexSet::new();
     for id in steps {
         let node = if is_shared { plan.subject(*id).unwrap_or_default() } else { "" };
-        names.insert(one_line(&without_node(&plan.step(*id).short_text(), node)));
+        names.insert(one_line(&without_node(&step_label(plan.step(*id)), node)));
     }
     names
 }

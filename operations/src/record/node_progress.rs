@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::record::culprits::{self, Blame};
 use crate::record::run_record::RunRecord;
+use crate::wording::step_label;
 
 /// The pool of a node that was left out before the start. kup has not read its labels.
 const UNKNOWN_POOL: &str = "unknown";
@@ -245,7 +246,7 @@ impl Problems {
             let step = format!(
                 "{}`{}`",
                 if is_undo { "the undo of " } else { "" },
-                saved.plan().step(id).short_text()
+                step_label(saved.plan().step(id))
             );
             let own = saved.plan().subject(id);
             match (culprit.kind, own) {

@@ -14,7 +14,7 @@ use operations::plan::estimate::{Durations, about, time_left};
 use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
 use operations::record::summary::{RunSummary, StepSummary};
-use operations::wording::{count, took, without_node};
+use operations::wording::{count, step_label, took, without_node};
 
 use crate::layout::{Layout, width_of};
 use crate::report::parts::{Form, Part, Parts, is_done};
@@ -266,7 +266,7 @@ impl Progress {
             _ => return None,
         };
 
-        let step = format!("{prefix}{}", one_line(&plan.step(id).short_text()));
+        let step = format!("{prefix}{}", one_line(&step_label(plan.step(id))));
         let (text, cause) = self.with_wait(&step, id, now);
 
         // Steps with the same pattern share a row. In a stage, their waits may differ, unless they have a cause or a retry.
