@@ -1,7 +1,5 @@
 //! `kup capture`: copies of simulated clusters, which `--sim` accepts again.
 
-use serde_json::json;
-
 use crate::support::Kup;
 
 #[test]
@@ -25,16 +23,16 @@ fn a_copy_has_the_images_that_the_nodes_have_downloaded() {
         let rest = "control_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\n";
         format!("version = \"v1.33.4\"\n{downloaded}{rest}")
     };
-    let unknown = |shape: &str| {
+    let pulls_images = |shape: &str| {
         let kup = Kup::new().with("cluster.toml", shape);
         let copy = kup.run("capture --sim cluster.toml").exits(0).stdout;
         let plan = "plan std/kubeadm-minor --set target=v1.34.2 --sim copy.toml --json";
         let plan = kup.with("copy.toml", copy).run(plan).exits(0).json().remove(0);
-        // The duration of a download is unknown, if there is one.
-        plan["estimate"]["unknown"].clone()
+        let mut steps = plan["steps"].as_array().unwrap().iter();
+        steps.any(|step| step["action"] == "download images" && step["work"] == "change")
     };
-    assert_eq!(unknown(&shape("")), json!(["download packages", "download images"]));
-    assert_eq!(unknown(&shape("downloaded = \"v1.34.2\"\n")), json!(["download packages"]));
+    assert!(pulls_images(&shape("")));
+    assert!(!pulls_images(&shape("downloaded = \"v1.34.2\"\n")));
 }
 
 #[test]

@@ -201,9 +201,12 @@ impl Timetable {
 
     /// Says where the times come from.
     pub fn explanation(&self) -> String {
+        let source = match &self.earlier_run {
+            Some(run) => format!("based on run {run}"),
+            None => "kup's defaults; downloads, reboots and cloud providers can be much slower".to_string(),
+        };
         format!(
-            "Step durations are based on {}. The upper limit assumes slower steps, and that every pod uses its full grace period.",
-            self.earlier_run.as_ref().map_or("a small test cluster".to_string(), |run| format!("run {run}"))
+            "Step durations are {source}. The upper limit assumes slower steps, and that every pod uses its full grace period."
         )
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod change_request;
 mod diff;
 mod downloads;
 mod drains;
+mod durations;
 mod every_warning;
 mod hidden_settings;
 mod judge;

@@ -19,7 +19,6 @@ fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
     let plan = Kup::new().run(&format!("plan {MINOR}")).exits(0);
     plan.prints("\nduration: about ")
         .prints("; workers about ")
-        .prints("not included: download packages, download images;")
         .prints("\n  pods on 5 nodes are evicted and rescheduled on other nodes\n")
         .prints("the API server on 3 nodes may restart\n")
         .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback")

@@ -536,5 +536,5 @@ fn a_plan_has_the_durations_of_all_verbs_of_its_modules() {
     let takes = planned("uncordon", |_| false).takes;
     assert_eq!((takes["drain"].usually, takes["drain"].on_control_plane), (23_000, 7_000));
     assert_eq!(takes["stop static pods"].on_control_plane, 31_000);
-    assert!(!takes.contains_key("reboot"));
+    assert!(!takes.contains_key("run command"));
 }

@@ -24,7 +24,7 @@ const UNKNOWN_FRACTION: usize = 5;
 /// A run that would take longer than this, in milliseconds, has no estimate: 400 days.
 const MAX_DURATION: u64 = 400 * 24 * 60 * 60 * 1000;
 
-/// How long a download or a wait of unknown duration takes at the slow pace, in milliseconds.
+/// How long a download, or a wait of unknown duration, takes at the slow pace, in milliseconds.
 pub(crate) const ALLOWANCE: u64 = 60_000;
 
 /// How a run will probably continue. All times are in milliseconds since its start.
@@ -91,7 +91,7 @@ impl Estimate {
     }
 }
 
-/// Returns whether [`ALLOWANCE`] is a usual limit for a step. A command or a reboot can take any time.
+/// Returns whether [`ALLOWANCE`] is a usual limit for a step. A command can take any time.
 fn is_short(step: &Step) -> bool {
     !matches!(step.kind, Kind::Command | Kind::Query) && (step.prepares || step.effect == Effect::Reads)
 }
@@ -282,6 +282,9 @@ impl Estimator<'_> {
         course.estimate.unknown.extend(usual.is_none().then_some(id));
         let own = match usual {
             Some(time) if step.kind == Kind::Soak => time,
+            Some(time) if self.pace == Pace::Slow && step.only_downloads() => {
+                self.pace.of_step(time).max(ALLOWANCE)
+            }
             Some(time) => self.pace.of_step(time),
             None if self.pace == Pace::Slow && is_short(step) => ALLOWANCE,
             None => 0,

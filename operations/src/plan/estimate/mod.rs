@@ -19,6 +19,7 @@ pub(crate) use self::estimator::ALLOWANCE;
 pub use self::estimator::Estimate;
 use self::estimator::Estimator;
 use crate::Context;
+use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::stored::{is_run_of, load_run_options};
 use crate::playbook::compile;
@@ -34,6 +35,9 @@ const DELAYS_FILE: &str = "delays.json";
 
 /// How long a drain needs for its requests, in milliseconds. The time in its header also has the wait for pods.
 const DRAIN_REQUESTS: u64 = 2_000;
+
+/// How long a command of a built-in playbook takes, in milliseconds. Those of users can take any time.
+const BUILT_IN_COMMAND: u64 = 5_000;
 
 /// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
 /// takes time to check all modules.
@@ -52,14 +56,21 @@ pub struct Durations {
     pub(crate) earlier_run: Option<String>,
     /// How long steps wait for pods according to the forecast, by key, in milliseconds.
     pub(crate) delays: HashMap<String, u64>,
+    /// Whether the playbook is built in and unedited.
+    is_built_in: bool,
 }
 
 impl Durations {
+    /// Returns the defaults for a playbook.
+    pub fn of_playbook(file: &Path) -> Durations {
+        Durations { is_built_in: shipped::at(file).is_some(), ..Durations::default() }
+    }
+
     /// Returns what the last real run of the same playbook has measured. `run` is the run that needs the durations, or
     /// an empty string before it starts. A simulated cluster is faster or slower than a real one, so it uses only the
     /// headers.
     pub(crate) fn of_last_run(cx: &Context, args: &RunOptions, run: &str) -> Durations {
-        let mut durations = Durations::default();
+        let mut durations = args.file.as_deref().map(Durations::of_playbook).unwrap_or_default();
         let Some(store) = cx.store().ok().filter(|_| args.sim.is_none()) else { return durations };
         let runs = store.begun().unwrap_or_default();
         let is_alike = |earlier: &&String| {
@@ -147,8 +158,15 @@ impl Durations {
         let of_role = |takes: &Takes| {
             if is_on_control_plane(inventory, step) { takes.on_control_plane } else { takes.usually }
         };
+        if let Some(takes) = verbs.get(&step.action) {
+            return Some(of_role(takes) * repetitions(inventory, step));
+        }
+        let is_command = matches!(step.kind, Kind::Command | Kind::Query);
+        if is_command && self.is_built_in && plan.attached_block(step.scope).is_none() {
+            return Some(BUILT_IN_COMMAND);
+        }
         // A preflight check takes less than a second.
-        verbs.get(&step.action).map(of_role).or(step.preflight.then_some(0))
+        step.preflight.then_some(0)
     }
 }
 
@@ -161,6 +179,12 @@ fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
         false => step.action.clone(),
     };
     (name, is_on_control_plane(inventory, step))
+}
+
+/// Returns how often a step needs the time in its header. By default, providers upgrade a group's nodes one at a time.
+fn repetitions(inventory: &Inventory, step: &Step) -> u64 {
+    let Some(group) = step.upgraded_group() else { return 1 };
+    inventory.nodes.values().filter(|node| node.group() == group).count().max(1) as u64
 }
 
 fn is_on_control_plane(inventory: &Inventory, step: &Step) -> bool {
