@@ -20,6 +20,12 @@ const RPM_KERNELS: [&str; 9] = [
     "kernel-uek-core",
 ];
 
+fn is_kernel(name: &str) -> bool {
+    // Amazon Linux has names such as `kernel6.12`.
+    let plain = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
+    name.starts_with("linux-image-") || RPM_KERNELS.contains(&plain)
+}
+
 /// Returns whether a node has Amazon Linux, whose repositories are locked to one release.
 /// <https://docs.aws.amazon.com/linux/al2023/ug/deterministic-upgrades-usage.html>
 fn is_locked(host: &Host) -> bool {
@@ -100,12 +106,19 @@ impl Updates {
 
     /// Returns whether there is a kernel update.
     pub(crate) fn has_kernel(&self) -> bool {
-        let is_kernel = |name: &String| {
-            // Amazon Linux has names such as `kernel6.12`.
-            let plain = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
-            name.starts_with("linux-image-") || RPM_KERNELS.contains(&plain)
-        };
-        self.own.iter().any(is_kernel)
+        self.own.iter().any(|name| is_kernel(name))
+    }
+
+    /// Counts the packages and names the first ones. Kernels come first, because they need a reboot.
+    pub(super) fn text(&self) -> String {
+        const MOST_NAMES: usize = 12;
+        let mut names = self.own.clone();
+        names.sort_by_key(|name| !is_kernel(name));
+        format!(
+            "{} ({})",
+            count(names.len(), "outdated package"),
+            failure::printable(&first_of(&names, MOST_NAMES))
+        )
     }
 
     /// Returns the fields for the result of a verb.

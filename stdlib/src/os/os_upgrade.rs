@@ -42,7 +42,7 @@ impl Action for OsUpgrade {
         for warning in warnings {
             desired += &format!(", but {}. Fix: {}", warning.text, warning.hint);
         }
-        Ok(needs_with(count(updates.own.len(), "outdated package"), desired, updates.record()))
+        Ok(needs_with(updates.text(), desired, updates.record()))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
