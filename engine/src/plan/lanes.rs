@@ -6,7 +6,7 @@ use super::{Plan, ScopeId, StepId, service};
 
 impl Plan {
     /// Returns the outermost lane of a node that contains a scope.
-    pub(crate) fn outer_lane(&self, scope: ScopeId) -> Option<ScopeId> {
+    pub fn outer_lane(&self, scope: ScopeId) -> Option<ScopeId> {
         self.around(scope).filter(|id| self.node_of(*id).is_some()).last()
     }
 

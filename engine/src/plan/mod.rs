@@ -72,7 +72,7 @@ pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
 pub use self::result_uses::ResultUse;
 pub use self::scope::{Lanes, Scope, ScopeKind};
-pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps};
+pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps, stage_orders};
 pub use self::step::{Step, Undo, UndoStep, Work};
 pub use self::triggers::Trigger;
 pub use self::undo::UndoClaims;

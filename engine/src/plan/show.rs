@@ -51,12 +51,11 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory, details: &dyn Fn(StepId) -
 
     // Scope 0 is the playbook, and its children are the stages.
     stages.gate(&mut out, Gate::Scope(ScopeId(0)), 0);
-    // The stages so far for which no other one waits. `waits` needs them to tell an unusual order.
-    let mut last = BTreeSet::new();
+    let orders = stage_orders(plan);
     for child in &stages.children[0] {
         if let Vertex::Open(stage) = child {
             out.push('\n');
-            line(&mut out, 0, &format!("{}{}", plan.scope(*stage).key, waits(plan, *stage, &mut last)));
+            line(&mut out, 0, &format!("{}{}", plan.scope(*stage).key, orders[stage]));
             stages.gate(&mut out, Gate::Scope(*stage), 1);
             stages.scope(&mut out, *stage, 1);
         }
@@ -75,6 +74,13 @@ fn attached(Attachment { place, text, matches, may_miss, .. }: &Attachment) -> S
         (matches, _) => format!("{matches} matches"),
     };
     format!("{place}: {text}: {found}")
+}
+
+/// Returns the note after the name of each stage. It is empty unless the stage runs out of order.
+pub fn stage_orders(plan: &Plan) -> BTreeMap<ScopeId, String> {
+    let mut last = BTreeSet::new();
+    let stages = plan.scope_ids().filter(|id| plan.scope(*id).parent == Some(ScopeId(0)));
+    stages.map(|stage| (stage, waits(plan, stage, &mut last))).collect()
 }
 
 /// Returns for which stages a stage waits, or an empty text if it waits for all stages above it. `last` contains the stages

@@ -17,7 +17,7 @@ use stdlib::drain_forecast::Impact;
 
 use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
-use super::{PlanView, accepted, node_kinds, safeguards};
+use super::{PlanView, accepted, node_kinds, procedure, safeguards};
 
 /// How many applications the request has before its appendix. Those that stop are never in the appendix.
 const APPLICATIONS_SHOWN: usize = 15;
@@ -234,10 +234,22 @@ impl PlanView<'_> {
     }
 
     fn procedure(&self, page: &mut Page) {
-        let kinds: Vec<String> =
-            node_kinds::all(self.planned, self.is_shipped()).iter().map(kind_item).collect();
+        let mut nodes = Vec::new();
+        for (kind, names) in node_kinds::all(self.planned) {
+            nodes.push(format!("**{kind}** {}", literal(&names)));
+        }
+        let updates = node_kinds::os_updates(&self.planned.plan, node_kinds::MOST_UPDATES);
+        nodes.extend(updates.iter().map(|line| literal(line)));
         page.heading("Procedure");
-        page.list(&kinds);
+        if !nodes.is_empty() {
+            page.list(&nodes);
+        }
+
+        for (number, phase) in (1..).zip(procedure::phases(self.planned)) {
+            page.paragraph(&format!("**{number}. {}**", literal(&phase.name)));
+            page.list(&phase.items.iter().map(procedure_item).collect::<Vec<String>>());
+        }
+
         let extras = self.planned.own_steps();
         if !extras.is_empty() {
             let extras = prose(&extras.join(", "));
@@ -391,14 +403,12 @@ fn impact_table(page: &mut Page, apps: &[Impact]) {
     page.table(impact::COLUMNS, &rows);
 }
 
-/// Describes a kind of node as an item of a list, with its order and its steps below it.
-fn kind_item(kind: &node_kinds::NodeKind) -> String {
-    let mut item = format!("**{}** {}", kind.name, literal(&kind.nodes)).trim_end().to_string();
-    let steps = format!("steps: {}", kind.steps.join("; "));
-    for line in kind.order.iter().chain([&steps]) {
-        item += &format!("\n  - {}", literal(line));
+fn procedure_item(item: &procedure::Item) -> String {
+    let mut text = literal(&item.text);
+    for line in &item.below {
+        text += &format!("\n  - {}", literal(line));
     }
-    item
+    text
 }
 
 /// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.

@@ -7,6 +7,7 @@ pub(crate) mod diffs;
 pub(crate) mod impact;
 mod markdown;
 mod node_kinds;
+mod procedure;
 mod risk;
 pub(crate) mod rollback;
 mod safeguards;
@@ -23,7 +24,6 @@ use indexmap::IndexSet;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::slow_lines;
-use operations::plan::laws;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
@@ -140,11 +140,6 @@ impl PlanView<'_> {
             text += &format!(", {} passed", count(passed, "check"));
         }
         text
-    }
-
-    /// Returns whether the user has written none of the files of the playbook.
-    fn is_shipped(&self) -> bool {
-        laws::is_shipped(&self.request.sources)
     }
 
     fn afterwards(&self) -> Afterwards<'_> {

@@ -10,7 +10,7 @@ use operations::plan::names;
 use operations::wording::count;
 
 use super::PlanView;
-use super::node_kinds::text_of;
+use super::node_kinds::{MOST_UPDATES, os_updates, text_of};
 use super::summary::{Depth, with_names};
 use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RESET};
@@ -33,7 +33,7 @@ struct Changes<'p> {
     /// The nodes with a lane, by their role.
     roles: IndexMap<&'static str, NodesInLanes<'p>>,
     /// The steps that the row names.
-    steps: IndexSet<String>,
+    steps: Vec<StepId>,
 }
 
 /// Nodes of one role that go through some `each` blocks.
@@ -76,7 +76,10 @@ impl PlanView<'_> {
         if let Some(text) = super::safeguards::canary_load(&self.planned.plan) {
             table += &format!("\n{}", self.layout.wrap("  ", text));
         }
-        if self.has_overlap() {
+        for line in os_updates(plan, if depth >= Depth::Details { MOST_UPDATES } else { 2 }) {
+            table += &format!("\n{}", self.layout.wrap("  ", &one_line(&line)));
+        }
+        if depth >= Depth::Details && self.has_overlap() {
             table += &format!("\n{}", self.layout.wrap("  ", OVERLAP));
         }
         table
@@ -124,7 +127,7 @@ impl PlanView<'_> {
             // The heading says what an upgrade does with each node, so the row only names the other steps.
             let is_in_heading = node.is_some() && is_upgrade && !step.is_custom() && !plan.is_attached(id);
             if !is_in_heading {
-                changes.steps.insert(step_text(plan, id));
+                changes.steps.push(id);
             }
         }
         all
@@ -139,7 +142,7 @@ impl PlanView<'_> {
             roles.push(nodes.describe(plan, if is_in_name { "node" } else { role }));
         }
         let roles = one_line(&roles.join("; "));
-        let steps = self.named(depth, taken, "", &Vec::from_iter(changes.steps.iter().cloned()), 1);
+        let steps = self.named(depth, taken, "", &common_sequence(plan, &changes.steps), 1);
 
         match (roles.is_empty(), steps.is_empty()) {
             (true, _) => steps,
@@ -221,7 +224,7 @@ fn is_major(step: &Step) -> bool {
 }
 
 /// Returns the name of a stage, or the version of a lane.
-fn row_name(plan: &Plan, scope: ScopeId) -> String {
+pub(super) fn row_name(plan: &Plan, scope: ScopeId) -> String {
     match version_of(plan, scope) {
         Some(version) => one_line(version),
         None => one_line(&names::stage(plan, scope).unwrap_or_default().replace('_', " ")),
@@ -229,7 +232,7 @@ fn row_name(plan: &Plan, scope: ScopeId) -> String {
 }
 
 /// Returns the version of a scope, if it is a lane for one version of several.
-fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
+pub(super) fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
     let ScopeKind::Lane { of, is_node: false } = &plan.scope(scope).kind else { return None };
     if of.parse::<Version>().is_ok() { Some(of.as_str()) } else { None }
 }
@@ -242,6 +245,49 @@ pub(super) fn role_of(inventory: &Inventory, node: &Node) -> &'static str {
         Node { .. } if inventory.cluster.is_empty() => "host",
         Node { .. } => "worker",
     }
+}
+
+/// Returns one list that contains the steps of every node in their order, including repeated steps.
+fn common_sequence(plan: &Plan, steps: &[StepId]) -> Vec<String> {
+    let lane_of = |id: &StepId| plan.outer_lane(plan.step(*id).scope);
+    let mut all = Vec::new();
+
+    // Nodes share their steps within a round. It ends at a step outside the lanes, or when a node comes again.
+    let mut round = Vec::new();
+    let mut visited = IndexSet::new();
+    for lane in steps.chunk_by(|a, b| lane_of(a) == lane_of(b)) {
+        let texts = lane.iter().map(|id| step_text(plan, *id));
+        let node = lane_of(&lane[0]).and_then(|scope| plan.node_of(scope));
+        if node.is_none_or(|node| visited.contains(node)) {
+            all.append(&mut round);
+            visited.clear();
+        }
+        match node {
+            Some(node) => {
+                visited.insert(node);
+                interleave(&mut round, texts);
+            }
+            None => all.extend(texts),
+        }
+    }
+    all.append(&mut round);
+    all
+}
+
+/// Inserts the steps that are missing for `merged` to contain all of `steps` in their order.
+fn interleave(merged: &mut Vec<String>, steps: impl Iterator<Item = String>) {
+    let mut next = 0;
+    let mut missing = Vec::new();
+    for step in steps {
+        let Some(offset) = merged[next..].iter().position(|known| *known == step) else {
+            missing.push(step);
+            continue;
+        };
+        let found = next + offset;
+        next = found + missing.len() + 1;
+        merged.splice(found..found, missing.drain(..));
+    }
+    merged.append(&mut missing);
 }
 
 /// Returns the short text of a step. A snapshot also has its folder.

@@ -15,7 +15,7 @@ use super::impact::{self, Headline};
 use super::section::{LABEL_WIDTH, Line, Section};
 use super::stages::role_of;
 use super::step_commands::is_command;
-use super::{PlanView, node_kinds};
+use super::{PlanView, node_kinds, procedure};
 use crate::layout::{Layout, width_of};
 use crate::style::{BOLD, RESET, YELLOW};
 
@@ -27,7 +27,7 @@ const MOST_NAMES: usize = 8;
 pub(crate) enum Depth {
     /// The summary.
     Summary,
-    /// The details, with the steps of each kind of node.
+    /// The details, with the procedure.
     Details,
     /// The details, with each step and the commands.
     Steps,
@@ -48,7 +48,7 @@ impl PlanView<'_> {
             ]);
         }
         if depth == Depth::Details {
-            sections.push(self.node_kinds());
+            sections.push(self.procedure_section());
         }
         let texts = sections.iter().map(|section| section.text(self.layout, self.is_plain));
         let gap = if depth >= Depth::Details { "\n\n" } else { "\n" };
@@ -283,19 +283,22 @@ impl PlanView<'_> {
         section
     }
 
-    /// Returns the order and the steps of each kind of node.
-    fn node_kinds(&self) -> Section {
+    /// Returns the nodes that change, and the steps of each phase.
+    fn procedure_section(&self) -> Section {
         let mut section = Section::new("Steps", "", "");
-        for kind in node_kinds::all(self.planned, self.is_shipped()) {
-            let name = format!("{BOLD}{}{RESET}: ", kind.name);
-            if kind.nodes.is_empty() && kind.order.is_empty() {
-                section.lines.push(Line::Text(name, one_line(&kind.steps.join("; "))));
-                continue;
-            }
+        for (kind, nodes) in node_kinds::all(self.planned) {
+            section.lines.push(Line::Text(format!("{BOLD}{kind}{RESET}: "), one_line(&nodes)));
+        }
 
-            section.lines.push(Line::Text(name, one_line(&kind.nodes)));
-            section.lines.extend(kind.order.iter().map(|order| Line::below(order)));
-            section.lines.push(Line::Text("  steps: ".to_string(), one_line(&kind.steps.join("; "))));
+        for (number, phase) in (1..).zip(procedure::phases(self.planned)) {
+            let name = format!("{BOLD}{}{RESET}", one_line(&phase.name));
+            section.lines.push(Line::Text(format!("{number}. "), name));
+            for item in &phase.items {
+                section.lines.push(Line::Text("  - ".to_string(), one_line(&item.text)));
+                section
+                    .lines
+                    .extend(item.below.iter().map(|text| Line::Text("    - ".to_string(), one_line(text))));
+            }
         }
         section
     }

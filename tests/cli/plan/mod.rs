@@ -18,6 +18,7 @@ mod plan_output;
 mod plan_review;
 mod plan_summary;
 mod preflight;
+mod procedure;
 mod sent_commands;
 mod snapshot_folder;
 mod warnings;

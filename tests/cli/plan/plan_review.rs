@@ -13,15 +13,16 @@ fn prod() -> Kup {
 #[test]
 fn the_details_for_43_nodes_fit_on_one_page() {
     let plan = prod().run(&format!("plan {JOB} --set soak=10m")).exits(0);
-    assert!(plan.stdout.lines().count() + plan.stderr.lines().count() <= 60, "{plan:?}");
+    assert!(plan.stdout.lines().count() + plan.stderr.lines().count() <= 72, "{plan:?}");
     expect![[r#"
         cluster: prod.toml (simulated), 43 nodes
+        versions: control plane v1.35.12, 40 workers v1.35.12
         plan: Upgrade a kubeadm cluster by one minor version, control plane first
           target=v1.36.8 (--set)  soak=10m (--set)
 
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 11m
-          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 43m
+          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 47m
           the canary will be nearly empty (move pods back: `--set canary_pods=true`)
           workers may overlap while stateless pods start (disable: `turn_off=overlap`)
 
@@ -33,22 +34,21 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           1 workload will be down for up to 3m: shop/billing
           5 others will be temporarily degraded
           workload             min ready pods             total time    first at
-          shop/billing         0 of 1: down               about 3m      app11, after 22m
+          shop/billing         0 of 1: down               about 3m      app11, after 23m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
-          db/kafka             2 of 3                     about 7m      data1, after 21m
+          db/kafka             2 of 3                     about 7m      data1, after 22m
           db/postgres          2 of 3                     about 7m      data4, after 27m
-          ml/train             3 of 4                     about 22m     gpu1, after 31m
-          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 22m
+          ml/train             3 of 4                     about 26m     gpu1, after 32m
+          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 23m
           pods on 37 nodes are evicted and rescheduled on other nodes
           the API server on 3 nodes may restart
 
         extras: kup moves the etcd leader, patches `--etcd-servers`, stops static pods before kubelet upgrades, stops old API servers, starts test pods
           these steps are not part of the upstream procedure; see `kup doc how-it-works`
 
-        duration: about 54m (42m to 3h30m)
-          44m of work (26m of it waiting for pods), 10m of soak time
-          stages: control_plane about 11m; workers about 43m
-          not included: download packages, download images; the upper limit allows 1m for each
+        duration: about 58m (45m to 3h25m)
+          48m of work (26m of it waiting for pods), 10m of soak time
+          stages: control_plane about 11m; workers about 47m
 
         way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
           until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback
@@ -58,15 +58,25 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`
 
         control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
-          order: one at a time
-          steps: download packages; download images; etcd snapshot (on cp1); package repository; install kubeadm; wait healthy; leave service; kubeadm upgrade apply (on cp1); kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; try node; uncordon; return to service; wait applications
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
-          order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
-          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; try node; uncordon; wait applications
         GPU workers: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
-          order: after the others, one at a time
-          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods; wait applications
-        other steps: wait healthy
+        1. downloads
+          - cp1, cp2, cp3: download packages; download images
+          - app1 .. app30 (30), data1 .. data6 (6), gpu1 .. gpu4 (4): download packages; download images
+        2. backup
+          - etcd snapshot (on cp1); workload baseline
+        3. control plane
+          - order: one at a time
+            - cp1: check manifests; package repository; install kubeadm; wait healthy control_plane; kubeadm upgrade plan; leave service; kubeadm upgrade apply to=v1.36.8; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; node test; uncordon; return to service; wait applications
+            - cp2, cp3: check manifests; package repository; install kubeadm; wait healthy control_plane; leave service; kubeadm upgrade node; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; node test; uncordon; return to service; wait applications
+          - wait healthy control_plane
+        4. workers
+          - order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
+            - app1 .. app30 (30), data1 .. data6 (6): package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; node test; uncordon; wait applications
+          - order: after the others, one at a time
+            - gpu1 .. gpu4 (4): package repository; install kubeadm; kubeadm upgrade node; note pods; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; wait gpus; node test; uncordon; wait pods; wait applications
+        5. validate
+          - wait healthy cluster; check versions; wait workloads
 
         395 changes, 18 checks passed; use `--steps` to list every step and command
     "#]].assert_eq(&plan.stdout);
