@@ -213,6 +213,9 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
 
     say(&format!("steps: {}", count_steps(run)));
     say(&format!("time: {}", run.time_spent().text()));
+    if let Some(line) = ending::versions(saved) {
+        say(&line);
+    }
 }
 
 /// Prints the nodes that have joined during the run.

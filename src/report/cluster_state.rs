@@ -1,6 +1,7 @@
-//! The cluster of a run in `kup status`: its other open runs, and its leftovers.
+//! The cluster of a run in `kup status`: its other open runs, its old nodes, and its leftovers.
 
 use engine::problem::Remedy;
+use operations::advice::remaining;
 use operations::record::open_runs;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
@@ -12,11 +13,16 @@ pub(crate) struct ClusterState {
     pub(super) open_runs: Vec<RunRecord>,
     /// `None` if kup could not ask the cluster.
     pub(super) leftovers: Option<Vec<String>>,
+    old_nodes: Option<String>,
 }
 
 impl ClusterState {
     pub(crate) fn of(cx: &Context, saved: &RunRecord) -> ClusterState {
-        ClusterState { open_runs: open_runs::beside(cx, saved), leftovers: leftovers::of_cluster(cx, saved) }
+        ClusterState {
+            open_runs: open_runs::beside(cx, saved),
+            leftovers: leftovers::of_cluster(cx, saved),
+            old_nodes: remaining::old_nodes(cx, saved),
+        }
     }
 
     /// Returns a line for each of them.
@@ -29,6 +35,11 @@ impl ClusterState {
                 open.id(),
                 open.description()
             )));
+        }
+
+        // An open upgrade has its own commands.
+        if self.open_runs.iter().all(|open| open.target().is_none()) {
+            lines.extend(self.old_nodes.clone());
         }
 
         let Some(leftovers) = &self.leftovers else {

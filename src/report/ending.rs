@@ -10,6 +10,7 @@ use engine::scheduler::{Mode, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::estimate::about;
+use operations::record::cluster_summary::ClusterSummary;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, first_of, took};
@@ -55,6 +56,13 @@ pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
     sentences.extend(progress(saved));
     sentences.extend(left.map(|left| format!("Time left: {}.", about(left))));
     sentences.join(" ")
+}
+
+/// Returns the line with the versions of the whole cluster. The journal cannot know what has happened after its run.
+pub(crate) fn versions(saved: &RunRecord) -> Option<String> {
+    let summary = ClusterSummary::of_run(saved);
+    let label = if saved.is_over() { "versions after this run" } else { "versions" };
+    summary.has_versions().then(|| format!("{label}: {summary}"))
 }
 
 fn done(saved: &RunRecord) -> String {

@@ -78,11 +78,12 @@ impl Pools {
         let mut pools = Vec::new();
         for [pool, done, in_progress, _, kubelets, rare] in self.rows() {
             // These share the last column. `rare` names the nodes in unusual states.
+            let kubelets = if kubelets == "-" { String::new() } else { format!("kubelet {kubelets}") };
             let mut texts = vec![kubelets, rare];
             if in_progress != "0" {
                 texts.push(format!("in progress: {in_progress}"));
             }
-            texts.retain(|text| !text.is_empty() && text != "-");
+            texts.retain(|text| !text.is_empty());
             // A short name such as `w` would look like a node.
             let name = if pool.len() > 3 { pool } else { format!("pool {pool}") };
             pools.push([name, format!("{done} done"), texts.join("; ")]);

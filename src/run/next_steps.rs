@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use engine::component::versioned;
 use engine::event::{Event, HookEnd};
 use engine::stop::StopCause;
 use operations::advice::addons::unapplied_correction;
@@ -103,6 +104,7 @@ pub(crate) fn last_screen(
 
     // Each fact about the state gets its own line.
     let mut facts = Vec::from_iter(ending::reason_of_pause(saved));
+    facts.extend(ending::versions(saved));
     if only_checks(saved.plan()) && saved.is_stopped() {
         facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
     }
@@ -173,6 +175,11 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if let Some(node) = node_for_logs(saved) {
         let command = saved.options.complete(&format!("kup logs {}{node}", saved.id()));
         cli.console.say(&format!("{CYAN}logs{RESET}: {command}"));
+    }
+    if saved.plan().steps.iter().any(|step| versioned(step).next().is_some())
+        && let Some(line) = ending::versions(saved)
+    {
+        cli.console.say(&line);
     }
     for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
         cli.console.say(&line);

@@ -6,6 +6,7 @@ mod approve;
 mod capture;
 mod check;
 mod check_apis;
+mod cluster_summary;
 mod doc;
 mod doc_pages;
 mod doc_search;

@@ -11,7 +11,7 @@ use stdlib::finding::NODE_TEST;
 use stdlib::name_to_accept;
 
 use super::before_run::new_values;
-use super::remaining::{deleted_nodes, for_left_out_nodes, only_for};
+use super::remaining::{deleted_nodes, for_left_out_nodes, for_other_nodes, only_for};
 use super::{addons, release};
 use crate::record::later_runs::LaterRuns;
 use crate::record::proposal::Proposal;
@@ -146,7 +146,10 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let purpose = if state.rollback_started { "retry the rollback" } else { "roll back the whole run" };
     let rollback = can_roll_back.then(|| Proposal::new(Remedy::Rollback { node: None }, purpose));
     match state.mode {
-        Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cx, saved)),
+        Mode::Finished(Outcome::Done) => {
+            commands.extend(for_other_nodes(cx, saved));
+            commands.extend(for_left_out_nodes(cx, saved));
+        }
         Mode::Finished(Outcome::Compensated) => {}
         Mode::RollingBack => commands.push(resume),
         Mode::Finished(Outcome::Failed) if state.can_go_forward() => {

@@ -1,15 +1,17 @@
-//! The work that remains after a run for the nodes that it has left out or lost, or that have joined, and the command for it.
+//! The work that remains after a run for the nodes that it has left out, lost or left behind, or that have joined, and the command for it.
 
 use engine::claim::Name;
+use engine::component::versioned;
 use engine::event::Outcome;
 use engine::exceptions::Exception;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use runtime::journal::RunDir;
 
-use crate::options::RunOptions;
 use crate::options::sim::first_run;
 use crate::options::stored::{has_playbook_of, load_run_options};
+use crate::options::{RunOptions, UpgradeForm};
+use crate::record::cluster_summary::ClusterSummary;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
@@ -18,6 +20,55 @@ use crate::{Context, one_line, shell_word};
 /// Returns the command for the nodes that a finished run has left out.
 pub(super) fn for_left_out_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
     only_for(cx, saved, exceptions(saved, Exception::LeftOut))
+}
+
+/// Returns the command that finishes an upgrade that `--only` has limited.
+pub(super) fn for_other_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
+    let mut nodes = ClusterSummary::of_run(saved).behind(saved.target()?);
+    nodes.retain(|node| !saved.stored.inventory.is_chosen(node));
+    if nodes.is_empty() || saved.outcome() != Some(Outcome::Done) || has_outdated_versions(cx, saved) {
+        return None;
+    }
+
+    let upgrade = load_run_options(&saved.folder)?.upgrade;
+    let args = RunOptions { only: Vec::new(), without: saved.left_out(), upgrade, ..saved.run_options()? };
+    Some(Proposal::new_run(args.with_exact_version(), format!("upgrade {}", first_of(&nodes))))
+}
+
+/// Names the nodes that are behind the control plane after any other run, with the command that upgrades them.
+pub fn old_nodes(cx: &Context, saved: &RunRecord) -> Option<String> {
+    // A downgrade leaves its nodes behind on purpose.
+    let is_downgrade = saved.target().is_none() && saved.plan().steps.iter().any(|step| step.may_downgrade());
+    if !saved.is_over() || is_downgrade || for_other_nodes(cx, saved).is_some() {
+        return None;
+    }
+
+    let summary = ClusterSummary::of_run(saved);
+    let version = summary.newest_server()?;
+    let without = saved.left_out();
+    let mut nodes = summary.behind(version);
+    nodes.retain(|node| !without.contains(node));
+    if nodes.is_empty() || has_outdated_versions(cx, saved) {
+        return None;
+    }
+
+    let RunOptions { sim, ssh, hosts, values, .. } = saved.run_options()?;
+    let form = UpgradeForm { version: version.to_string(), target: version.to_string(), options: Vec::new() };
+    let args = RunOptions { sim, ssh, hosts, values, without, upgrade: Some(form), ..RunOptions::default() };
+    let command = args.command("run", &saved.options);
+    Some(one_line(&format!(
+        "older than the control plane: {}; to catch up, run `{command}`",
+        first_of(&nodes)
+    )))
+}
+
+fn changes_versions(saved: &RunRecord) -> bool {
+    saved.outcome() != Some(Outcome::Compensated)
+        && saved.plan().steps.iter().any(|step| step.changes() && versioned(step).next().is_some())
+}
+
+fn has_outdated_versions(cx: &Context, saved: &RunRecord) -> bool {
+    later_runs(cx, saved, |_| true).iter().any(changes_versions)
 }
 
 /// Returns the command that runs the playbook only for some nodes, unless later runs have included them.

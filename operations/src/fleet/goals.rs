@@ -18,6 +18,7 @@ use super::side_by_side;
 use super::target::{Chosen, Today, WindowText};
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
+use crate::record::cluster_summary::ClusterSummary;
 use crate::record::key;
 use crate::wording::first_of;
 use crate::{Context, Error, Exit, Result};
@@ -54,6 +55,9 @@ pub struct Drift {
     pub behind: Option<bool>,
     /// The day of the first good release that it lacks, if kup knows one.
     pub since: Option<Date>,
+    /// The cluster summary, if its versions differ.
+    #[serde(skip)]
+    pub mixed: Option<String>,
 }
 
 /// What a cluster says about itself.
@@ -62,6 +66,7 @@ struct Seen {
     version: Version,
     /// The nodes that are not ready.
     not_ready: Vec<String>,
+    mixed: Option<String>,
 }
 
 /// All that kup knows about a cluster.
@@ -156,7 +161,7 @@ impl WaveGoal<'_> {
     /// Returns the state of a cluster, or `None` if it needs a run.
     fn settled(&self, cluster: &Cluster, facts: &Facts) -> Option<ClusterLine> {
         let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
-        let Seen { version, not_ready } = match &facts.seen {
+        let Seen { version, not_ready, .. } = match &facts.seen {
             Ok(seen) => seen,
             Err(why) => return Some(line(ClusterState::Unreachable, why.clone())),
         };
@@ -195,6 +200,7 @@ impl Facts {
             && line.state == ClusterState::Done
         {
             seen.version = goal.version.clone().max(seen.version.clone());
+            seen.mixed = None;
         }
         Facts { seen, last, has_run }
     }
@@ -234,7 +240,8 @@ impl Facts {
             // The next minor can be older than the patch of the cluster.
             Some(*day.max(released.get(&own.release()).unwrap_or(day)))
         });
-        Drift { behind: version.as_ref().map(|own| *own < target), version, target, since }
+        let mixed = self.seen.as_ref().ok().and_then(|seen| seen.mixed.clone());
+        Drift { mixed, behind: version.as_ref().map(|own| *own < target), version, target, since }
     }
 }
 
@@ -264,6 +271,6 @@ impl Seen {
         let oldest = nodes().flat_map(|node| &node.kubelet).chain(&inventory.version).min();
         let version = oldest.cloned().ok_or_else(|| Error::environment("it reports no version"))?;
         let not_ready = nodes().filter(|node| !node.ready).map(|node| node.name.clone()).collect();
-        Ok(Seen { version, not_ready })
+        Ok(Seen { version, not_ready, mixed: ClusterSummary::of(inventory).if_mixed() })
     }
 }

@@ -22,6 +22,7 @@ use crate::plan::request::RunRequest;
 use crate::plan::verdict::{Reason, Verdict};
 use crate::plan::{accept, params};
 use crate::prepare::rehearse;
+use crate::record::cluster_summary::ClusterSummary;
 use crate::rehearsal::of_refusal;
 use crate::{Context, Error, Exit, Result};
 
@@ -54,6 +55,9 @@ pub struct PlanLine {
     /// Why its wave has its version.
     #[serde(skip_serializing_if = "Option::is_none")]
     target_reason: Option<String>,
+    /// The cluster summary, if its versions differ.
+    #[serde(skip)]
+    pub mixed: Option<String>,
     /// The estimated duration for people.
     #[serde(skip)]
     pub time: String,
@@ -169,6 +173,7 @@ impl Planner<'_> {
             };
             Ok(PlanLine {
                 versions: versions.into_iter().map(Version::to_string).collect(),
+                mixed: ClusterSummary::of(&planned.session.inventory).if_mixed(),
                 steps: planned.plan.changes(),
                 ms: takes.map(|takes| takes.time),
                 verdict: verdict.word().to_string(),
@@ -197,7 +202,8 @@ fn settled(cluster: &Cluster) -> Option<PlanLine> {
     };
     let versions = cluster.drift.iter().flat_map(|drift| &drift.version).map(Version::to_string).collect();
     let reasons = Some(found.why.clone()).filter(|why| !why.is_empty()).into_iter().collect();
-    Some(PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() })
+    let mixed = cluster.drift.as_ref().and_then(|drift| drift.mixed.clone());
+    Some(PlanLine { versions, mixed, verdict: verdict.to_string(), reasons, ..PlanLine::default() })
 }
 
 /// Converts an error of a connection. If the kubeconfig has no context for a cluster, says what to write into the file.

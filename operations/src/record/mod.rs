@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster_identity;
 pub mod cluster_name;
+pub mod cluster_summary;
 pub mod control_socket;
 pub mod culprits;
 pub(crate) mod in_secrets;

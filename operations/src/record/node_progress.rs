@@ -203,7 +203,8 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
         if record.state == StepState::Undone && saved.state().rollback_started {
             break;
         }
-        if record.state != StepState::Done || !record.changed {
+        // A planned change finds no work if a person has made it during a pause.
+        if record.state != StepState::Done || !(record.changed || step.changes()) {
             continue;
         }
 
@@ -214,7 +215,7 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
         });
         let new = saved.summary().steps.get(id).and_then(|step| step.version.clone()).or(given);
         if Name::Kubelet.is_in(&step.ensures) {
-            running = new.or(installed.take());
+            running = new.or(installed.take()).or(running.filter(|_| !record.changed));
         } else if Name::KubeletInstalled.is_in(&step.ensures) {
             installed = new;
         } else if Name::KubeletRestarted.is_in(&step.ensures) {

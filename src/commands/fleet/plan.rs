@@ -61,7 +61,7 @@ fn text(fleet: &Fleet, rows: &[PlanLine]) -> String {
     cells.extend(rows.iter().map(|line| {
         let steps = line.steps.to_string();
         let verdict = line.verdict.replace('_', " ");
-        let mut versions = line.versions.join(" ");
+        let mut versions = line.mixed.clone().unwrap_or_else(|| line.versions.join(" "));
         if let Some(target) = line.version_after.as_ref().filter(|target| **target != versions) {
             versions.push_str(&format!(" -> {}", one_line(target)));
         }

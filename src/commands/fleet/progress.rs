@@ -65,14 +65,14 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
 
 /// Returns the row of a cluster in the table of versions.
 fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
-    let Drift { version, target, behind, since } = line.drift.as_ref()?;
+    let Drift { version, target, behind, since, mixed } = line.drift.as_ref()?;
     let unknown = || "unknown".to_string();
     let day = since.map_or_else(unknown, |day| day.to_string());
     let since = if *behind == Some(false) { "-".to_string() } else { day };
     // A long cause follows below the table.
     let why = if needs_a_look(line) { line.state_text() } else { one_line(&line.why) };
     let version = version.as_ref().map_or_else(unknown, ToString::to_string);
-    Some([line.cluster.clone(), version, target.to_string(), since, why])
+    Some([line.cluster.clone(), mixed.clone().unwrap_or(version), target.to_string(), since, why])
 }
 
 /// Returns how many clusters are in each state: `3 done, 1 paused`.

@@ -101,6 +101,7 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
         title = text(&saved.plan().title),
         name = text(&saved.cluster().short()),
         cluster = text(&saved.cluster().with_size(&saved.stored.inventory)),
+        summary = text(&super::ending::versions(saved).unwrap_or_default()),
         state = text(&state),
         class = class,
     )

@@ -12,6 +12,7 @@ use operations::plan::planning::Planned;
 use operations::plan::reasons::{Reason, Topic};
 use operations::plan::way_back::RUN;
 use operations::plan::windows::seconds;
+use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::count;
 use stdlib::drain_forecast::Impact;
 
@@ -74,6 +75,7 @@ impl PlanView<'_> {
         }
 
         let reason = people.reason.clone().or_else(|| self.end_of_support());
+        let versions = ClusterSummary::of(&session.inventory);
         let (rating, risks) = self.risk();
         let risks: Vec<String> = risks.iter().map(|risk| sentence(risk)).collect();
         page.facts(&[
@@ -86,6 +88,10 @@ impl PlanView<'_> {
             ("preflight", prose(&self.verdict.text())),
             ("duration", times.as_ref().map(|times| times.with_range()).unwrap_or_default()),
             ("cluster", literal(&cluster.with_size(&session.inventory))),
+            (
+                "versions",
+                if versions.has_versions() { literal(&versions.to_string()) } else { String::new() },
+            ),
             ("excluded", literal(&session.inventory.excluded.join(", "))),
             ("only", literal(&session.inventory.only.join(", "))),
             ("parameters", literal(&plan::params(plan))),

@@ -18,6 +18,7 @@ pub(crate) mod summary;
 pub(crate) mod verdict;
 
 use dsl::value::{Value, Version};
+use engine::component::versioned;
 use engine::plan::{self, Work};
 use engine::problem::Accepted;
 use indexmap::IndexSet;
@@ -82,7 +83,15 @@ impl PlanView<'_> {
     /// Returns the version of the cluster and the target, if the plan upgrades it.
     pub(crate) fn upgrade(&self) -> Option<(&Version, &Version)> {
         let Some(Value::Version(target)) = self.planned.plan.params.get("target") else { return None };
-        let now = self.planned.session.inventory.version.as_ref()?;
+        let inventory = &self.planned.session.inventory;
+        let mut now = inventory.version.as_ref()?;
+        if now >= target {
+            // Only kubelets remain.
+            let changes = self.planned.plan.steps.iter().filter(|step| step.changes());
+            let nodes = changes.flat_map(versioned).filter_map(|name| inventory.nodes.get(name));
+            now = nodes.filter_map(|node| node.kubelet.as_ref()).min()?;
+        }
+
         let touches_cluster = self.planned.plan.steps.iter().any(|step| step.touches_cluster());
         if now < target && touches_cluster { Some((now, target)) } else { None }
     }

@@ -238,7 +238,7 @@ pub(super) fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
 }
 
 /// Returns the noun with which the summary counts a node.
-pub(super) fn role_of(inventory: &Inventory, node: &Node) -> &'static str {
+fn role_of(inventory: &Inventory, node: &Node) -> &'static str {
     match node {
         Node { control_plane: true, .. } => "control plane node",
         Node { outside_cluster: true, .. } => "host",

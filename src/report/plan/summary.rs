@@ -4,16 +4,15 @@
 use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::plan;
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::checks::drains::order_line;
 use operations::plan::way_back::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
-use operations::wording::count;
+use operations::record::cluster_summary::ClusterSummary;
 
 use super::impact::{self, Headline};
 use super::section::{LABEL_WIDTH, Line, Section};
-use super::stages::role_of;
 use super::step_commands::is_command;
 use super::{PlanView, node_kinds, procedure};
 use crate::layout::{Layout, width_of};
@@ -77,8 +76,13 @@ impl PlanView<'_> {
     fn heading(&self) -> String {
         let planned = self.planned;
         let title = one_line(&planned.plan.title);
+        let inventory = &planned.session.inventory;
         let mut rows = Vec::new();
         if self.is_plain {
+            let summary = ClusterSummary::of(inventory);
+            if self.upgrade().is_some() || summary.if_mixed().is_some() {
+                rows.push(format!("versions: {summary}"));
+            }
             rows.push(format!("plan: {title}"));
             rows.extend(self.status().map(one_line));
             let given = [plan::params(&planned.plan)]
@@ -93,9 +97,11 @@ impl PlanView<'_> {
         if self.args.upgrade.is_none() || self.upgrade().is_none() {
             rows.push(self.layout.wrap("", &format!("{BOLD}{title}{RESET}")));
         }
-        let versions = self.upgrade().map(|(now, target)| format!("{now} → {BOLD}{target}{RESET}"));
-        let inventory = &planned.session.inventory;
-        rows.push(cluster_heading(self.layout, &planned.cluster, inventory, &versions.unwrap_or_default()));
+        // An arrow would promise the target for the nodes outside the run too.
+        let arrow =
+            if inventory.only.is_empty() && inventory.excluded.is_empty() { " →" } else { "; target" };
+        let target = self.upgrade().map(|(_, target)| format!("{arrow} {BOLD}{target}{RESET}"));
+        rows.push(cluster_heading(self.layout, &planned.cluster, inventory, &target.unwrap_or_default()));
         for runtime in node_kinds::runtimes(planned.plan.steps.iter()) {
             rows.push(self.layout.wrap("", &one_line(&runtime)));
         }
@@ -313,27 +319,15 @@ impl PlanView<'_> {
     }
 }
 
-/// Returns the name of a cluster with its nodes, and then its versions.
+/// Returns the name of a cluster with its summary, followed by `suffix`.
 pub(crate) fn cluster_heading(
     layout: Layout,
     cluster: &ClusterName,
     inventory: &Inventory,
-    versions: &str,
+    suffix: &str,
 ) -> String {
-    let mut roles: IndexMap<&str, usize> = IndexMap::new();
-    for node in inventory.nodes.values() {
-        *roles.entry(role_of(inventory, node)).or_default() += 1;
-    }
-    if !inventory.excluded.is_empty() {
-        *roles.entry("worker").or_default() += inventory.excluded.len();
-    }
-    let roles: Vec<String> = roles.iter().map(|(role, number)| count(*number, role)).collect();
-
     let name = format!("{BOLD}{cluster}{RESET}:");
-    let mut rest = roles.join(" and ");
-    if !versions.is_empty() {
-        rest += &format!(", {versions}");
-    }
+    let rest = format!("{}{suffix}", ClusterSummary::of(inventory));
     // The versions stay together.
     let fits = width_of(&layout.symbols(&format!("{name} {rest}"))) <= layout.width();
     layout.wrap("", &format!("{name}{}{rest}", if fits { " " } else { "\n" }))

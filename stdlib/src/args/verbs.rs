@@ -30,6 +30,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<RestartComponentArgs>(),
     ArgsStruct::of::<InstallRuntimeArgs>(),
     ArgsStruct::of::<K3sArgs>(),
+    ArgsStruct::of::<EmulationArgs>(),
     ArgsStruct::of::<VersionSkewArgs>(),
 ];
 
@@ -390,6 +391,19 @@ pub struct K3sArgs {
 impl VerbArgs for K3sArgs {
     const VERBS: &'static [&'static str] = &["k3s install", "k3s restart"];
     const SHARED_WITH: &'static [&'static str] = &["rke2 install"];
+}
+
+/// The switch of the verbs that open a rollback window.
+#[derive(Clone, Debug, Deserialize)]
+pub struct EmulationArgs {
+    /// Whether the new control plane emulates the previous minor version.
+    #[serde(default)]
+    pub emulate: bool,
+}
+
+impl VerbArgs for EmulationArgs {
+    const VERBS: &'static [&'static str] =
+        &["kubeadm upgrade apply", "kubeadm upgrade node", "gke upgrade control plane"];
 }
 
 /// How far a playbook can upgrade.

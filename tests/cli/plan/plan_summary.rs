@@ -40,7 +40,7 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
     let screen = before_question(&terminal);
     assert!(terminal.rows().len() <= 18, "{screen}");
     for piece in [
-        "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
+        "control plane v1.36.8, 5 workers v1.36.8 → v1.37.",
         "  backup         etcd snapshot into ./snapshots\n",
         "  control plane  cp1, cp2, cp3: one at a time ",
         "  workers        5 nodes: w1 first, then one at a time ",
@@ -82,7 +82,7 @@ fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
     let line = "kup upgrade v1.37 --sim 2.toml --set emptydir=delete";
     let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
     let screen = before_question(&terminal);
-    assert!(screen.contains("1 worker, v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
+    assert!(screen.contains("1 worker v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
     assert!(screen.contains("or notify their owners\n"), "a warning must be whole:\n{screen}");
 }
 
@@ -117,7 +117,7 @@ fn the_summary_of_any_playbook_has_its_title_and_its_steps() {
     let Some(terminal) = Terminal::open(&kup, (200, 24), "kup plan clean.kup --sim") else { return };
     let screen = terminal.shows("exit 0");
     for piece in [
-        "Clean up\n3+5@v1.36.8 (simulated): 3 control plane nodes and 5 workers\n",
+        "Clean up\n3+5@v1.36.8 (simulated): control plane v1.36.8, 5 workers v1.36.8\n",
         "  disks  5 workers: up to 2 at a time\n         run command \"fstrim -a\"\n",
         "the impact of your own commands is unknown",
         "next: kup run clean.kup --sim 3+5@v1.36.8\n",

@@ -68,6 +68,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
                            /etc/default/kubelet or /etc/sysconfig/kubelet
 
         Paused after TIME. 2 of 4 nodes are at v1.37.3.
+        versions: control plane v1.37.3, 1 worker v1.37.3, 2 workers v1.36.8
         cordoned by this run: w2
         to simulate the repair, run `kup runs repair w2`
         All workloads are fully available. The API was down for TIME in total (longest
@@ -124,7 +125,7 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
     let rows = rows_from(&terminal, "✓ preflight");
     assert!(rows.contains("✓ db         8 nodes: v1.36.8 → v1.37.3"), "{rows}");
     assert!(rows.contains("! app        30 of 32 nodes: v1.36.8 → v1.37.3"), "{rows}");
-    assert!(rows.lines().count() <= 35, "{rows}");
+    assert!(rows.lines().count() <= 36, "{rows}");
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
 }
 
