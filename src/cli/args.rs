@@ -452,7 +452,7 @@ fn for_upgrade(arg: Arg) -> Arg {
     let version = "Target version: v1.37.4, or v1.37 for its latest usable patch";
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
-        "path" | "no_cluster" => arg.hide(true),
+        "target" | "path" | "no_cluster" => arg.hide(true),
         "steps" | "diff" | "markdown" | "downloads" => arg.conflicts_with_all(["plan", "key"]),
         _ => arg,
     }

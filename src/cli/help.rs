@@ -121,6 +121,9 @@ fn with_help(mut command: Command, parent: &str, is_short: bool) -> Command {
 
 /// Adapts an option to `-h`, which has only the usual ones, each with the first part of its description.
 fn shortened(mut arg: Arg, entry: &Entry) -> Arg {
+    if arg.is_positional() && arg.get_id() == "target" {
+        return arg.hide(true);
+    }
     let Some(long) = arg.get_long() else { return arg };
     let is_usual = match &entry.usual {
         Some(usual) => usual.iter().any(|name| name == long),

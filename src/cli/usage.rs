@@ -1,6 +1,7 @@
 //! The hints for a command line that clap refuses.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use dsl::written::Release;
 use operations::library::shipped;
 use operations::playbook::compile;
 use operations::shell_word;
@@ -36,16 +37,27 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
              available versions"
         ));
     }
-    if error.kind() != ErrorKind::UnknownArgument {
-        return None;
-    }
-    let word = error.get(ContextKind::InvalidArg)?.to_string();
+
+    // A stray word lands in the place of the target version.
+    let argument = error.get(ContextKind::InvalidArg)?.to_string();
+    let word = match error.kind() {
+        ErrorKind::UnknownArgument => argument,
+        ErrorKind::ValueValidation if argument == "[TARGET]" => {
+            error.get(ContextKind::InvalidValue)?.to_string()
+        }
+        _ => return None,
+    };
     if word.starts_with("--") {
         let hint = for_option(&word, words)?;
         error.remove(ContextKind::Suggested);
         error.remove(ContextKind::SuggestedArg);
         Some(hint)
-    } else if word.starts_with('=') {
+    } else if let Some(version) = words.iter().find(|word| Release::read(word).is_ok())
+        && (word.ends_with(".kup") || word.starts_with("std/"))
+    {
+        let command = planning_command(words)?.replace("upgrade", "run");
+        Some(format!("put the playbook first: `kup {command} {} {}`", shell_word(&word), shell_word(version)))
+    } else if words.iter().any(|word| word.starts_with('=')) {
         Some("remove the spaces around `=`: --set NAME=VALUE".to_string())
     } else {
         let is_pair = word.contains('=') && !word.starts_with('-');

@@ -4,11 +4,11 @@ use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
 use operations::plan::other_upgrades::first_stop;
 use operations::plan::planning::Planned;
-use operations::plan::request::RunRequest;
 use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::Connection;
 use operations::{Exit, Result};
 
+use super::upgrade::version;
 use super::{downloads, open_run};
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
@@ -22,7 +22,7 @@ use crate::terminal::questions;
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
 pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
     let console = cli.console;
-    let mut request = RunRequest::read(&cli.context, args)?;
+    let mut request = version::request(cli, args, None)?;
     let open = open_run::choose(cli, &mut request, None)?;
     if let Some((saved, changes)) = &open {
         if console.style != Style::Json && !form.markdown && !form.diff && !form.downloads {
@@ -37,6 +37,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         open_run::keep_options(cli, saved, &mut request)?;
     }
     let continues = open.as_ref().map(|(saved, _)| saved.id());
+    version::require(cli, &mut request, "plan")?;
     let args = &request.args;
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;

@@ -57,7 +57,9 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
 
     // The proposed commands name the exact version, so that a seed still repeats its run after the next patch release.
     let run = version::or_playbook(&cli, &on_copy)?.with_exact_version();
-    Job { cli, args, run, cluster }.perform()
+    let mut request = version::request(&cli, &run, None)?;
+    version::require(&cli, &mut request, "rehearse")?;
+    Job { cli, args, run: request.args.clone(), cluster }.perform(request)
 }
 
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
@@ -103,12 +105,11 @@ fn print_cluster(cli: &Cli, name: &str) {
 }
 
 impl Job<'_> {
-    fn perform(&self) -> Result<Exit> {
+    fn perform(&self, request: RunRequest) -> Result<Exit> {
         let cli = &self.cli;
         let console = self.cli.console;
         let args = self.args;
 
-        let request = RunRequest::read(&cli.context, &self.run)?;
         let simulation = request.environment.simulation().expect("the options have `--sim`");
         let given = questions::parameters(console, &request)?;
         let build = Build::default();

@@ -15,6 +15,7 @@ use operations::{Error, Exit, Result, one_line, printable};
 use stdlib::finding::blocks_drains;
 
 use super::open_run;
+use super::upgrade::version;
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::plan::nothing;
@@ -45,7 +46,7 @@ impl From<RunCommand> for NewRun {
 
 /// Runs a playbook, or continues its run.
 pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
-    let mut request = RunRequest::read(&cli.context, &command.args)?;
+    let mut request = version::request(cli, &command.args, command.key.as_deref())?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
     if command.key.is_none() && cli.context.global.journal.is_some() {
         return Err(Error::usage("`--journal` requires `--key`").hint("name the run, e.g. `--key dev-1`"));
@@ -68,6 +69,7 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
             {
                 open_run::keep_options(cli, saved, &mut request)?;
             }
+            version::require(cli, &mut request, "run")?;
             begin(cli, command, &request, key.as_ref())?
         }
     };

@@ -86,10 +86,9 @@ fn ask(console: Console, program: &Program, given: &mut Given) -> Result<()> {
 
 /// Asks for one parameter until the answer is valid. Returns `None` at the end of the input.
 fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue> {
-    let help =
-        if param.doc.is_empty() { String::new() } else { format!(" {DIM}{}{RESET}", one_line(&param.doc)) };
+    let help = if param.doc.is_empty() { param.ty.to_string() } else { one_line(&param.doc) };
+    let question = format!("{BOLD}{}{RESET} {DIM}({help}){RESET}: ", printable(&param.name));
     loop {
-        let question = format!("{BOLD}{}{RESET}, a {}{help}: ", printable(&param.name), param.ty);
         let text = console.ask_text(&question)?;
         if text.is_empty() {
             continue;

@@ -22,7 +22,7 @@ Settings control how a playbook runs. Pass them with `--set NAME=VALUE`, or put 
 kup upgrade --set batch=3 --set soak=10m
 ```
 
-`--window`, `--failures` and `--way-back` are shortcuts for the settings with these names, and a version on the command line sets \
+`--window`, `--failures` and `--way-back` are shortcuts for the settings with these names, and `kup run FILE v1.37` sets \
 `target`. To list the settings that one playbook accepts, run `kup doc std/kubeadm-minor`.
 
 ## Shared settings

@@ -44,7 +44,8 @@ pub(crate) fn with_path(shape: &str, change: impl FnOnce(PathBuf) -> PathBuf) ->
     }
 }
 
-pub(crate) fn is_shape_file(shape: &str) -> bool {
+/// Returns whether a value of `--sim` names a file.
+pub fn is_shape_file(shape: &str) -> bool {
     shape.to_ascii_lowercase().ends_with(".toml")
 }
 

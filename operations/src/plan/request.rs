@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use dsl::program::Program;
 use dsl::source::Sources;
-use engine::params::GivenValue;
+use engine::params::{GivenValue, Origin};
 use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::port::Ports;
@@ -86,6 +86,12 @@ impl RunRequest {
         let mut given = self.params.clone();
         params::add_environment(&self.program, &mut given)?;
         Ok(given)
+    }
+
+    /// Sets a parameter, for the plan and for all proposed commands.
+    pub(crate) fn set(&mut self, name: &str, value: &str, origin: Origin) {
+        self.args.set_value(name, value);
+        self.params.insert(name.to_string(), GivenValue { origin, ..GivenValue::set(value) });
     }
 
     /// Fails if one of the values has a login, which a run would store as plain text.

@@ -11,7 +11,7 @@ use crate::plan::params::today;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
-use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster};
+use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
 use crate::{Context, Error, Exit, Result};
 
 /// A version with the playbook that leads to it.
@@ -98,35 +98,14 @@ impl Target {
         Ok(Target { reasons, warning, ..Target::new(playbook(cluster, &version), version.to_string()) })
     }
 
-    /// Returns the target of the run with a key, if it has begun. The cluster and the newest patch have changed since then,
-    /// and the same command must continue the same run.
-    pub fn of_key(cx: &Context, name: Option<&str>, wanted: &Release) -> Result<Option<Target>> {
-        let Some(saved) = name.map(|name| key::open(cx, name)).transpose()?.flatten() else {
-            return Ok(None);
-        };
-        // For another version, `kup run` reports that the key is taken.
-        Ok(Target::of_run(&saved, &key::playbook_of(&saved.folder).unwrap_or_default(), wanted))
-    }
-
-    /// Does the same for the open upgrade of the cluster.
-    pub fn of_open_upgrade(cx: &Context, args: &RunOptions, wanted: &Release) -> Option<Target> {
-        open_run::find(cx, args).iter().find_map(|saved| {
-            let playbook = load_run_options(&saved.folder)?.file?;
-            Target::of_run(saved, playbook.to_str()?, wanted)
-        })
-    }
-
-    /// Returns the target of a run, if it is the wanted one, and the playbook with this name is a shipped one.
-    fn of_run(saved: &RunRecord, name: &str, wanted: &Release) -> Option<Target> {
-        let playbook = shipped::all().find(|playbook| name.strip_prefix("std/") == Some(playbook.name));
-        let before = saved.plan().params.get("target").map(ToString::to_string).unwrap_or_default();
-        let is_same = match (wanted, before.parse::<Version>()) {
-            (Release::Patch(version), Ok(before)) => *version == before || *version == before.release(),
-            (Release::Minor(minor), Ok(before)) => *minor == before.minor(),
-            (Release::Patch(version), Err(_)) => version.minor().to_string() == before,
-            (Release::Minor(minor), Err(_)) => minor.to_string() == before,
-        };
-        playbook.filter(|_| is_same).map(|playbook| Target::new(playbook.name, before))
+    /// Returns the target of a command that names no playbook. A run that the command continues keeps its own.
+    pub fn resolve(cx: &Context, args: &RunOptions, key: Option<&str>, wanted: &Release) -> Result<Target> {
+        for (file, version) in of_earlier_runs(cx, args, key, wanted)? {
+            if let Some(playbook) = shipped::at(file.as_ref()) {
+                return Ok(Target::new(playbook.name, version));
+            }
+        }
+        Target::choose(&read_cluster(cx, args)?, wanted)
     }
 
     fn new(playbook: &str, version: String) -> Target {
@@ -134,6 +113,54 @@ impl Target {
         let playbook = shipped::all().find(|one| one.name == playbook).expect("kup ships the playbook");
         Target { playbook, version, reasons: Vec::new(), warning: None }
     }
+}
+
+/// Returns the playbook and the target of each run that a command may continue. The cluster and the newest patch have changed
+/// since such a run started, but the same command must still mean the same version.
+pub(super) fn of_earlier_runs(
+    cx: &Context,
+    args: &RunOptions,
+    key: Option<&str>,
+    wanted: &Release,
+) -> Result<Vec<(String, String)>> {
+    // For another version, `kup run` reports that the key is taken.
+    if let Some(name) = key
+        && let Some(saved) = key::open(cx, name)?
+        && let Some(version) = matching_target(&saved, wanted)
+    {
+        return Ok(vec![(key::playbook_of(&saved.folder).unwrap_or_default(), version)]);
+    }
+
+    let mut found = Vec::new();
+    for saved in open_run::find(cx, args) {
+        let file = load_run_options(&saved.folder).and_then(|options| options.file).unwrap_or_default();
+        found.extend(matching_target(&saved, wanted).map(|version| (file.display().to_string(), version)));
+    }
+    Ok(found)
+}
+
+/// Returns the target of a run, if it is the wanted one.
+fn matching_target(saved: &RunRecord, wanted: &Release) -> Option<String> {
+    let before = saved.plan().params.get("target")?.to_string();
+    let is_same = match (wanted, before.parse::<Version>()) {
+        (Release::Patch(version), Ok(before)) => *version == before || *version == before.release(),
+        (Release::Minor(minor), Ok(before)) => *minor == before.minor(),
+        (_, Err(_)) => wanted.minor().to_string() == before,
+    };
+    is_same.then_some(before)
+}
+
+/// Returns the minor versions with a newer release than some part of the cluster has. Only kubeadm has a playbook for several.
+pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
+    let now = cluster.version.minor;
+    let first = if cluster.kind == ClusterKind::Eks { now + 1 } else { now };
+    let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
+    let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
+    known.filter(move |minor| (first..=last).contains(&minor.minor)).filter(|minor| {
+        let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
+        let version = target.and_then(|target| target.version.parse::<Version>().ok());
+        version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
+    })
 }
 
 /// Returns the suffix that a version of k3s or RKE2 lacks: the one that already runs, or that of the first build.

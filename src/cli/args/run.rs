@@ -12,8 +12,10 @@ use std::path::PathBuf;
 use dsl::written::Release;
 use operations::Context;
 use operations::options::RunOptions;
-use operations::options::sim::DEFAULT_SHAPE;
+use operations::options::sim::{DEFAULT_SHAPE, is_shape_file};
 use operations::plan::default_cluster;
+use operations::playbook::compile;
+use operations::upgrade::parameter;
 
 use super::whole_number;
 
@@ -26,6 +28,9 @@ pub(crate) struct RunArgs {
     /// A version such as v1.37, or a playbook: a file or `std/NAME`.
     #[arg(value_name = VERSION_OR_FILE, required_unless_present = "sim")]
     pub(crate) file: Option<PathBuf>,
+    /// The playbook's target version, e.g. v1.37.
+    #[arg(value_name = "TARGET", value_parser = version)]
+    pub(crate) target: Option<String>,
     /// Maintenance window, e.g. "Thu 22:00-02:00 UTC". Time zones such as Europe/Berlin also work. Downloads and checks run before it opens.
     #[arg(long, value_name = "TIMES")]
     window: Option<String>,
@@ -90,6 +95,12 @@ pub(crate) struct RunArgs {
     pub(crate) approval_codes: bool,
 }
 
+fn version(text: &str) -> Result<String, &'static str> {
+    Release::read(text)
+        .map(|_| text.to_string())
+        .map_err(|_| "only a version such as v1.37 can follow the playbook")
+}
+
 impl RunArgs {
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
     pub(crate) fn names_a_version(&self) -> bool {
@@ -99,10 +110,36 @@ impl RunArgs {
 
     /// Gives `--sim` its shape, if it has none.
     pub(super) fn choose_shape(&mut self, cx: &Context, key: Option<&str>) {
+        self.correct_sim();
         let options = self.options();
         if options.sim.as_deref() == Some(DEFAULT_SHAPE) {
             self.sim = Some(default_cluster::shape(cx, &options, key));
             self.file = options.file;
+        }
+    }
+
+    /// Corrects `--sim FILE VERSION` and `FILE --sim VERSION`, where `--sim` has taken the next word as its shape.
+    fn correct_sim(&mut self) {
+        let (Some(sim), Some(file), None) = (self.sim.clone(), self.file.clone(), &self.target) else {
+            return;
+        };
+        let file = file.to_string_lossy().into_owned();
+        let (playbook, target) = if self.names_a_version() { (sim, file) } else { (file, sim) };
+        let is_playbook = playbook.ends_with(".kup") || playbook.starts_with("std/");
+        let has_target = self.set.iter().any(|pair| pair.starts_with("target="));
+        if !is_playbook || has_target || version(&target).is_err() || is_shape_file(&target) {
+            return;
+        }
+
+        // The command reports the errors in the playbook.
+        let checked = compile::read(playbook.as_ref(), &self.path, &self.with).ok();
+        if checked
+            .and_then(|checked| checked.program)
+            .is_some_and(|program| parameter::of(&program).is_some())
+        {
+            self.file = Some(playbook.into());
+            self.target = Some(target);
+            self.sim = Some(DEFAULT_SHAPE.to_string());
         }
     }
 
@@ -125,6 +162,7 @@ impl RunArgs {
     pub(crate) fn options(&self) -> RunOptions {
         let RunArgs {
             file,
+            target,
             window: _,
             failures: _,
             way_back: _,
@@ -147,7 +185,8 @@ impl RunArgs {
             approval_codes,
         } = self.clone();
         let named = self.named_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
-        let set = named.chain(set).collect();
+        let target = target.map(|version| format!("target={version}"));
+        let set = target.into_iter().chain(named).chain(set).collect();
 
         RunOptions {
             file,

@@ -1,6 +1,6 @@
 //! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
 
-use dsl::value::{Minor, Version};
+use dsl::value::Minor;
 use dsl::written::Release;
 use jiff::civil::Date;
 use operations::environment::Environment;
@@ -11,8 +11,9 @@ use operations::plan::params::{Given, today};
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{Reason, Verdict};
 use operations::prepare::Connection;
+use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
-use operations::upgrade::target::{Target, must_be_supported};
+use operations::upgrade::target::{Target, must_be_supported, reachable_minors};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use serde::Serialize;
@@ -43,6 +44,9 @@ struct Row {
     reasons: Vec<String>,
     /// The last day of its support by the Kubernetes project, if this day is over.
     support_ended: Option<Date>,
+    /// Whether it brings older nodes to the minor version that the control plane has reached.
+    #[serde(skip)]
+    catches_up: bool,
     #[serde(skip)]
     args: Option<RunOptions>,
     /// The options that settle all that blocks the upgrade. At a terminal, `kup upgrade` asks for them.
@@ -60,16 +64,18 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     must_be_supported(cluster)?;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
-    let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();
+    let mut rows: Vec<Row> = reachable_minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();
 
     let support = support_text(support_ended(cluster.version.minor(), today()));
-    let version = format!("{} ({}){support}", cluster.version, cluster.kind.name());
+    let kind = format!(" ({}){support}", cluster.kind.name());
     let has_summary = shows_summary(console);
     if has_summary {
-        console.result(&cluster_heading(console.layout(), &cluster.name, &cluster.inventory, &version));
+        console.result(&cluster_heading(console.layout(), &cluster.name, &cluster.inventory, &kind));
     } else {
         console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
-        console.result_for_people(&format!("version: {version}"));
+        let version =
+            ClusterSummary::of(&cluster.inventory).if_mixed().unwrap_or_else(|| cluster.version.to_string());
+        console.result_for_people(&format!("version: {version}{kind}"));
     }
     if rows.is_empty() {
         warn_of_old_tables(console);
@@ -135,19 +141,6 @@ fn support_text(ended: Option<Date>) -> String {
     ended.map_or(String::new(), |day| format!("; {YELLOW}support ended on {day}{RESET}"))
 }
 
-/// Returns the minor versions with a newer release than some part of the cluster has. Only kubeadm has a playbook for several.
-fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
-    let now = cluster.version.minor;
-    let first = if cluster.kind == ClusterKind::Eks { now + 1 } else { now };
-    let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
-    let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
-    known.filter(move |minor| (first..=last).contains(&minor.minor)).filter(|minor| {
-        let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
-        let version = target.and_then(|target| target.version.parse::<Version>().ok());
-        version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
-    })
-}
-
 impl Row {
     fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs) -> Row {
         let version = minor.to_string();
@@ -159,6 +152,7 @@ impl Row {
             verdict: NOT_CHECKED,
             reasons: Vec::new(),
             support_ended: support_ended(minor, today()),
+            catches_up: minors == 0 && cluster.versions().any(|version| version.minor() < minor),
             args: None,
             decisions: Vec::new(),
             takes: None,
@@ -211,8 +205,11 @@ impl Row {
             return console.result(&typed_line("upgrade_target", self));
         }
 
-        let distance =
-            if self.minors == 0 { "patch".to_string() } else { count(self.minors as usize, "minor") };
+        let distance = match self.minors {
+            0 if self.catches_up => "catch up".to_string(),
+            0 => "patch".to_string(),
+            minors => count(minors as usize, "minor"),
+        };
         let verdict = match self.verdict {
             "not_ready" => format!("blocked by {}", count(self.reasons.len(), "issue")),
             "ready_with_warnings" => format!("ready with {}", count(self.reasons.len(), "warning")),

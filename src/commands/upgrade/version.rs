@@ -1,18 +1,25 @@
-//! Resolves the version on a command line to the playbook and the exact release that fit the cluster.
+//! Resolves the version of a command to the exact release, and to the playbook if the command names none.
 
 use std::path::Path;
 
+use dsl::value::Minor;
+use dsl::written::Release;
+use engine::params::Origin;
 use operations::library::shipped::Shipped;
 use operations::options::{RunOptions, UpgradeForm};
 use operations::plan::params::today;
+use operations::plan::request::RunRequest;
 use operations::playbook::compile;
-use operations::upgrade::cluster_kind::read_cluster;
+use operations::record::cluster_summary::ClusterSummary;
+use operations::upgrade::cluster_kind::KnownCluster;
+use operations::upgrade::parameter::{self, TARGET};
 use operations::upgrade::target::{self, Target};
 use operations::{Error, Result, one_line};
 use stdlib::release::support_ended;
 
 use crate::cli::Cli;
 use crate::cli::args::RunArgs;
+use crate::style::{BOLD, RESET};
 
 /// Returns the options for a version, or for a playbook.
 pub(crate) fn or_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
@@ -30,29 +37,109 @@ pub(super) fn resolve(cli: &Cli, args: &RunArgs, key: Option<&str>) -> Result<Ru
     let mut options = args.options();
     let typed = options.file.take().unwrap_or_default().to_string_lossy().into_owned();
     let wanted = target::parse(&typed)?;
+    if let Some(other) = &args.target {
+        return Err(Error::usage(format!("two versions were given: `{typed}` and `{other}`"))
+            .hint("remove one of them"));
+    }
     if let Some(other) = in_settings(&args.set) {
         return Err(Error::usage(format!("the version `{}` already sets `target`", one_line(&typed)))
             .hint(format!("remove `--set target={}`", one_line(other))));
     }
 
-    let of_key = Target::of_key(&cli.context, key, &wanted)?;
-    let target = match of_key.or_else(|| Target::of_open_upgrade(&cli.context, &options, &wanted)) {
-        Some(target) => target,
-        None => Target::choose(&read_cluster(&cli.context, &options)?, &wanted)?,
-    };
+    let target = Target::resolve(&cli.context, &options, key, &wanted)?;
     let options = with_target(args, &typed, &target)?;
+    explain(cli, &target, wanted.minor());
+    Ok(options)
+}
 
+/// Reads a request, and replaces a minor version in its `target` with the exact release.
+pub(crate) fn request(cli: &Cli, args: &RunOptions, key: Option<&str>) -> Result<RunRequest> {
+    let mut request = RunRequest::read(&cli.context, args)?;
+    if let Some(minor) = parameter::given_minor(&request.program, &request.given()?)
+        && let Some(target) = parameter::resolve(&cli.context, &mut request, key, minor)?
+    {
+        explain(cli, &target, minor);
+    }
+    Ok(request)
+}
+
+/// Lists the available versions if `target` is missing or invalid. On a terminal, prompts for a missing one. `verb` is the command
+/// for the hint.
+pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result<()> {
+    let given = request.given()?;
+    let Some(param) = parameter::of(&request.program) else { return Ok(()) };
+    let message = match given.get(TARGET) {
+        Some(value) => {
+            let Err(why) = value.value(&param.ty) else { return Ok(()) };
+            // The list replaces the general example, which can be a downgrade.
+            format!("`{TARGET}` ({}): {}", value.origin, why.split("; try ").next().unwrap_or_default())
+        }
+        None if param.default.is_some() => return Ok(()),
+        None => format!("missing value for `{TARGET}`, the version to upgrade to"),
+    };
+
+    // The plan reports a misspelled parameter, and a cluster that cannot be read.
+    for (name, value) in &given {
+        let is_unknown = request.program.params.iter().all(|param| param.name != *name);
+        if is_unknown && (value.origin == Origin::Set || dsl::nearest(name, [TARGET]).is_some()) {
+            return Ok(());
+        }
+    }
+    let Ok(cluster) = KnownCluster::read(&cli.context, &request.args) else { return Ok(()) };
+
+    let current = format!("{}: {}", cluster.name, ClusterSummary::of(&cluster.inventory));
+    let choices = parameter::choices(&cluster, &request.args);
+    let available = if choices.is_empty() {
+        "kup knows no newer version for this playbook".to_string()
+    } else {
+        format!("available versions: {}", choices.join(", "))
+    };
+    if !given.contains_key(TARGET) && cli.console.can_ask() {
+        cli.console.alarm(&cli.console.layout().line(&format!("{current}\n{available}")));
+        if let Some(target) = prompt(cli, &cluster) {
+            parameter::answer(request, &target);
+            return Ok(());
+        }
+    }
+
+    let mut error = Error::usage(message).hint(current).hint(available);
+    if let Some(newest) = choices.last() {
+        let args = request.args.clone().with_values(&[(TARGET.to_string(), newest.clone())].into());
+        error = error.hint(format!("for example: `{}`", args.words(verb)));
+    }
+    Err(error.hint("`kup upgrade` checks the cluster for each version"))
+}
+
+/// Prompts until the answer is a version. Returns `None` at the end of the input.
+fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<Target> {
+    loop {
+        let answer = cli.console.ask_text(&format!("{BOLD}Target version{RESET}: "))?;
+        let Ok(wanted) = Release::read(&answer) else {
+            cli.console.alarm("enter a version, or press Ctrl-C to cancel");
+            continue;
+        };
+
+        match Target::choose(cluster, &wanted) {
+            Ok(target) => {
+                explain(cli, &target, wanted.minor());
+                return Some(target);
+            }
+            Err(error) => cli.console.error(&error),
+        }
+    }
+}
+
+/// Says why kup has chosen a release, and warns if it may lack fixes.
+fn explain(cli: &Cli, target: &Target, minor: Minor) {
     for reason in &target.reasons {
         cli.console.note(&one_line(reason));
     }
-    let minor = wanted.minor();
     if let Some(day) = support_ended(minor, today()) {
         let text = format!("{minor} no longer receives upstream patches: its support ended on {day}");
         cli.console.warn(&text);
     } else if let Some(warning) = &target.warning {
         cli.console.warn(warning);
     }
-    Ok(options)
 }
 
 /// Returns the version in `--set target=VERSION`.

@@ -31,7 +31,7 @@ fn a_patch_that_does_not_exist_is_refused() {
 #[test]
 fn an_invalid_version_is_refused() {
     refused("newest", 2, "expected a version, found `newest`");
-    refused("1.34", 2, "`1.34`");
+    refused("1", 2, "`1`");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_missing_or_old_target_leads_to_the_newest_versions() {
     let kup = Kup::new();
     kup.run("plan std/kubeadm-minor --sim 1+1@v1.33.4")
         .exits(2)
-        .says("`kup upgrade --sim 1+1@v1.33.4` lists");
+        .says("available versions: v1.33.13, v1.34.13");
     let ran = kup.run("plan std/kubeadm-patch --sim 1+1@v1.33.4 --set target=v1.33.5").exits(0);
     ran.says("v1.33 has a newer patch than v1.33.5: v1.33.13");
 }

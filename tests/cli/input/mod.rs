@@ -8,3 +8,4 @@ mod record_parameters;
 mod saved_files;
 mod settings;
 mod spellings;
+mod target;

@@ -99,7 +99,7 @@ const ASKS: &str = "playbook \"Asks\"\n\
     stage one { run command \"echo ${target}\" on=local }\n";
 
 /// Runs kup in a terminal and types the answers.
-fn typed(kup: &Kup, line: &str, answers: &str) -> Ran {
+pub(super) fn typed(kup: &Kup, line: &str, answers: &str) -> Ran {
     let mut script = Command::new("script");
     script.args(["-qec", &format!("{} {line}", binary()), "/dev/null"]);
     let mut child = kup.speak(&mut script);
@@ -114,8 +114,8 @@ fn a_missing_value_is_asked_for_on_a_terminal() {
     }
     let kup = Kup::new().with("asks.kup", ASKS);
     let ran = typed(&kup, "plan asks.kup --sim 1+1@v1.33.4 --verbose", "newest\n\nv1.34.2\n").exits(0);
-    let ran = ran.prints("target, a version the version to reach: ").prints("target=v1.34.2 (asked)");
-    assert_eq!(ran.stdout.matches("the version to reach: ").count(), 3, "{}", ran.stdout);
+    let ran = ran.prints("target (the version to reach): ").prints("target=v1.34.2 (asked)");
+    assert_eq!(ran.stdout.matches("the version to reach): ").count(), 3, "{}", ran.stdout);
     ran.prints("expected a version, found `newest`");
 }
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use dsl::eval::{Data, read_data};
-use dsl::program::ExprKind;
+use dsl::program::{ExprKind, Program};
 use dsl::value::{Secret, Type};
 use engine::params::GivenValue;
 use toml::Spanned;
@@ -13,6 +13,7 @@ use crate::options::RunOptions;
 use crate::plan::request::playbook_dir;
 use crate::plan::{logins, params};
 use crate::playbook::compile;
+use crate::upgrade::parameter;
 use crate::{Error, Exit, Result};
 
 /// Reads a parameter. A message does not quote the value, which can be a password.
@@ -74,6 +75,7 @@ impl Fleet {
             let Some(program) = checked.program else { continue };
             logins::refuse(&program, &checked.sources, &values)
                 .map_err(|error| Error { message: format!("`{file}`: {}", error.message), ..error })?;
+            self.must_have_one_patch(&program)?;
             known.extend(program.params);
         }
         for (name, data) in &self.given {
@@ -93,6 +95,22 @@ impl Fleet {
             }
         }
         Ok(self)
+    }
+
+    /// Fails if each run would choose its own patch, because a later wave could then get one that no canary has tested.
+    fn must_have_one_patch(&self, program: &Program) -> Result<()> {
+        let mut given = params::read(&self.shared_args(&self.folder)).unwrap_or_default();
+        params::add_environment(program, &mut given)?;
+        let Some(minor) = parameter::given_minor(program, &given).filter(|_| self.target.is_none()) else {
+            return Ok(());
+        };
+
+        let message = format!(
+            "`{}`: the parameter `target` is {minor}, so waves could get different patches",
+            self.file.display()
+        );
+        Err(Error::new(Exit::Blocked, message)
+            .hint(format!("use a full version, or move `target = \"{minor}\"` to the top of the fleet file")))
     }
 
     /// Returns the folder in the parameter `snapshots`, if it is known without a plan.

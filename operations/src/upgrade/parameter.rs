@@ -1,0 +1,89 @@
+//! The parameter `target` of a playbook that the user names. It accepts a minor version, as `kup upgrade` does.
+
+use std::path::Path;
+
+use dsl::eval::Data;
+use dsl::program::{ExprKind, Param, Program};
+use dsl::value::{Minor, Type};
+use dsl::written::Release;
+use engine::params::{Origin, RawValue};
+
+use super::cluster_kind::KnownCluster;
+use super::target::{Target, of_earlier_runs, reachable_minors};
+use crate::options::RunOptions;
+use crate::plan::params::Given;
+use crate::plan::request::RunRequest;
+use crate::{Context, Result};
+
+/// The name of the parameter.
+pub const TARGET: &str = "target";
+
+/// Returns the parameter, if it is a Kubernetes version. A playbook whose verbs take no version may upgrade any other software.
+pub fn of(program: &Program) -> Option<&Param> {
+    let param = program.params.iter().find(|param| param.name == TARGET && param.ty == Type::Version)?;
+    let verbs = program.verbs();
+    let mut arguments =
+        program.called().filter(|task| verbs.contains(task.name.as_str())).flat_map(|verb| &verb.params);
+    arguments.any(|argument| argument.ty == Type::Version).then_some(param)
+}
+
+/// Returns the given minor version, if the playbook needs a patch of it.
+pub fn given_minor(program: &Program, given: &Given) -> Option<Minor> {
+    let (RawValue::Text(text) | RawValue::Data(Data::Text(text))) = &given.get(TARGET)?.written else {
+        return None;
+    };
+    let Ok(Release::Minor(minor)) = Release::read(text) else { return None };
+    of(program).map(|_| minor)
+}
+
+/// Replaces a minor version with its patch. Returns the choice, unless an earlier run or the control plane decides.
+pub fn resolve(
+    cx: &Context,
+    request: &mut RunRequest,
+    key: Option<&str>,
+    minor: Minor,
+) -> Result<Option<Target>> {
+    let wanted = Release::Minor(minor);
+    let any_upgrade = RunOptions { file: None, ..request.args.clone() };
+    for args in [request.args.clone(), any_upgrade] {
+        if let Some((_, version)) = of_earlier_runs(cx, &args, key, &wanted)?.first() {
+            request.set(TARGET, version, Origin::Set);
+            return Ok(None);
+        }
+    }
+
+    let cluster = KnownCluster::read(cx, &request.args).map_err(|error| {
+        error.hint(format!("kup reads the cluster to choose a {minor} patch; a full version avoids that"))
+    })?;
+
+    // A playbook such as std/workers-only follows the control plane, and must not overtake it.
+    let default = of(&request.program).and_then(|param| param.default.as_ref());
+    let follows_cluster = default.is_some_and(|default| matches!(default.kind, ExprKind::Fact(..)));
+    if follows_cluster && cluster.version.minor() == minor {
+        request.set(TARGET, &cluster.version.to_string(), Origin::Set);
+        return Ok(None);
+    }
+
+    let target = Target::choose(&cluster, &wanted)?;
+    request.set(TARGET, &target.version, Origin::Set);
+    Ok(Some(target))
+}
+
+/// Sets the version that the user has chosen at a prompt.
+pub fn answer(request: &mut RunRequest, target: &Target) {
+    request.set(TARGET, &target.version, Origin::Asked);
+}
+
+/// Returns the versions to offer for a playbook, the oldest first. Most playbooks reach only the next minor version.
+pub fn choices(cluster: &KnownCluster, args: &RunOptions) -> Vec<String> {
+    let name = args.file.as_deref().and_then(Path::file_stem).and_then(|name| name.to_str());
+    let mut versions = Vec::new();
+    for minor in reachable_minors(cluster) {
+        let Ok(target) = Target::choose(cluster, &Release::Minor(minor)) else { continue };
+        let is_near = minor.minor <= cluster.version.minor + 1 && name != Some("kubeadm-patch");
+        if is_near || name == Some(target.playbook.name) {
+            versions.push(target.version);
+        }
+    }
+    versions
+}
