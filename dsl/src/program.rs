@@ -55,6 +55,9 @@ pub struct Program {
 pub const RUN_SETTINGS: [&str; 7] =
     ["health", "recovery_timeout", "gates", "canary_pods", "url", "harm", "api_harm"];
 
+/// The setting with the maintenance window of the whole run.
+pub const WINDOW: &str = "window";
+
 /// The setting that disables kup's own steps.
 pub const TURN_OFF: &str = "turn_off";
 

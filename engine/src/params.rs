@@ -186,8 +186,18 @@ pub fn resolve(
     if errors.is_empty() { Ok(values.collect()) } else { Err(errors) }
 }
 
+/// Checks a value as far as this is possible without a cluster.
+pub fn validate(program: &Program, param: &Param, given: &GivenValue) -> Result<Value, ParamError> {
+    let value = typed_value(param, given)?;
+    misuse(program, param, &value).map_or(Ok(value), Err)
+}
+
 /// Reads the value that a user has given for a parameter.
 fn given_value(param: &Param, given: &GivenValue, facts: &dyn Facts) -> Result<Value, ParamError> {
+    existing(typed_value(param, given)?, facts).map_err(|why| invalid(param, given, &why))
+}
+
+fn typed_value(param: &Param, given: &GivenValue) -> Result<Value, ParamError> {
     // An empty shell variable must not start an upgrade at noon.
     if param.role == Some(ParamRole::Window) && given.is_empty() {
         return Err(ParamError {
@@ -196,8 +206,7 @@ fn given_value(param: &Param, given: &GivenValue, facts: &dyn Facts) -> Result<V
             missing: None,
         });
     }
-    let value = given.value(&param.ty).and_then(|value| existing(value, facts));
-    value.map_err(|why| invalid(param, given, &why))
+    given.value(&param.ty).map_err(|why| invalid(param, given, &why))
 }
 
 /// Evaluates the default of a parameter. `params` has the values of the earlier parameters.

@@ -13,6 +13,7 @@ use std::path::Path;
 use dsl::program::{self, Effect, TaskBody};
 use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
+use operations::library::settings::USUAL;
 use operations::library::shipped;
 use operations::playbook::compile;
 use pulldown_cmark::{CodeBlockKind, Event};
@@ -206,22 +207,6 @@ impl Verb {
     }
 }
 
-/// The settings that most people need. A list has them first, after the playbook's own parameters.
-const COMMON: [&str; 12] = [
-    "batch",
-    "canary",
-    "soak",
-    "canary_question",
-    "window",
-    "failures",
-    "drain_timeout",
-    "emptydir",
-    "unmanaged",
-    "way_back",
-    "url",
-    "snapshots",
-];
-
 impl Playbook {
     fn read(playbook: shipped::Shipped) -> Playbook {
         let name = playbook.path().trim_end_matches(".kup").to_string();
@@ -243,9 +228,8 @@ impl Playbook {
         let is_shipped = |param: &program::Param| {
             operations::library::module(checked.sources.path(param.span.file)).is_some()
         };
-        let rank = |param: &program::Param| {
-            COMMON.iter().position(|name| *name == param.name).unwrap_or(COMMON.len())
-        };
+        let rank =
+            |param: &program::Param| USUAL.iter().position(|name| *name == param.name).unwrap_or(USUAL.len());
         params.sort_by_key(|param| is_shipped(param).then(|| rank(param)));
         Playbook {
             v: VERSION,

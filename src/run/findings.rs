@@ -259,6 +259,7 @@ fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
         all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
+    all.extend(request.unused.notes(planned));
     all.extend(newer_patch(plan, &planned.session.inventory));
     if depth >= Depth::Details {
         all.extend(planned.rehearsed.notes.iter().map(|text| one_line(text)));

@@ -7,6 +7,7 @@ use dsl::program::{ExprKind, Param};
 use dsl::source::Sources;
 use dsl::value::Value;
 use expect_test::expect_file;
+use operations::library::settings::USUAL;
 use operations::library::{modules, shipped};
 use operations::playbook::compile;
 
@@ -27,7 +28,8 @@ kup upgrade --set batch=3 --set soak=10m
 
 ## Shared settings
 
-These are defined in modules, and apply to every playbook that uses the module.
+A values file can contain all of these; the plan lists those that its playbook does not use. kup refuses a plan that would violate \
+`window`, `batch`, `canary_question`, `api_leave`, `way_back`, `gates` or `job_wait`, unless you pass `--set NAME=none`.
 ";
 
 const COMMON: &str = "
@@ -38,9 +40,6 @@ A playbook can also give a shared setting its own default or meaning.
 ### Used by several playbooks
 
 ";
-
-/// The module with `batch`, `canary` and `soak`, which most readers look for.
-const FIRST_MODULE: &str = "std/schedule";
 
 /// The line of each setting, by the text of the file that declares it and its position there.
 #[derive(Default)]
@@ -55,11 +54,12 @@ fn the_page_has_each_setting_with_its_default() {
         rows.add(&format!("std/{}", playbook.name), &[]);
     }
 
-    let mut modules = modules().to_vec();
-    modules.sort_by_key(|(name, _)| *name != FIRST_MODULE);
     let mut page = START.to_string();
     let mut listed = BTreeSet::new();
-    for (name, text) in modules {
+    let shared: Vec<&str> = modules().iter().flat_map(|(_, text)| rows.of(text)).collect();
+    let usual = USUAL.map(|name| *shared.iter().find(|row| row.split('`').nth(1) == Some(name)).expect(name));
+    page += &section("Most used", usual.to_vec(), &mut listed);
+    for (name, text) in modules() {
         page += &section(&format!("Module {name}"), rows.of(text), &mut listed);
     }
 

@@ -27,6 +27,7 @@ mod types;
 mod unknown_name;
 mod unknown_verb;
 mod unused;
+mod whole_run;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -168,6 +169,8 @@ struct Checker<'a> {
     tests: Vec<Incomplete>,
     /// Whether the current policy belongs to the playbook itself.
     outermost: bool,
+    /// Whether a policy outside the attachments sets a maintenance window.
+    has_own_window: bool,
 }
 
 impl<'a> Checker<'a> {
@@ -202,6 +205,7 @@ impl<'a> Checker<'a> {
             orders: Vec::new(),
             tests: Vec::new(),
             outermost: false,
+            has_own_window: false,
         }
     }
 
@@ -219,6 +223,7 @@ impl<'a> Checker<'a> {
         program.tasks = std::mem::take(&mut self.tasks);
         self.add_recovery(&mut program);
         self.add_records(&mut program);
+        self.add_limits(&mut program);
         let conflicts = self.add_params(&mut program);
         self.found.extend(conflicts);
         self.check_points(&program, &assigned);

@@ -114,6 +114,7 @@ impl<'a> Checker<'a> {
 
     /// Checks a maintenance window: a string literal, a parameter of the playbook, or `none`.
     fn window(&mut self, frame: &Frame<'a>, text: &ast::Expr) -> Option<WindowPolicy> {
+        self.has_own_window |= !frame.sees_playbook && self.text(text.span) != "none";
         if matches!(text.kind, ast::ExprKind::Word) {
             let named = self.expr(frame, text, Some(&Type::Optional(Box::new(Type::Text))));
             match self.keep(named)?.kind {

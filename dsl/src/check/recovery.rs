@@ -2,6 +2,7 @@
 //! a node.
 
 use super::Checker;
+use super::whole_run::changes_cluster;
 use crate::program::{
     Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody, TaskId,
 };
@@ -37,14 +38,7 @@ impl Checker<'_> {
 
     /// Returns the setting that turns cluster checkpoints off, if a program can have them and does not use that name itself.
     pub(super) fn checkpoint_setting(&self, program: &Program) -> Option<u32> {
-        let mut named = self.params.iter().filter(|param| param.name == TURN_OFF);
-        let (Some(setting), None) = (named.next(), named.next()) else { return None };
-
-        let changes = |task: &Task| {
-            matches!(task.header.effect, Effect::ChangesNode | Effect::DisruptsNode | Effect::ChangesCluster)
-        };
-        let is_shipped = self.loaded.is_shipped(setting.span.file.0 as usize);
-        if is_shipped && program.called().any(changes) { Some(setting.id) } else { None }
+        self.shipped_setting(TURN_OFF).filter(|_| !self.is_shadowed(TURN_OFF) && changes_cluster(program))
     }
 
     /// Returns a call of the verb of the standard library that has a kind, with its default arguments.

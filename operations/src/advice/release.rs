@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use dsl::program::Kind;
+use dsl::program::{Kind, WINDOW};
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 
@@ -61,7 +61,8 @@ pub(crate) fn command(saved: &RunRecord, leftovers: &[String]) -> Option<Proposa
         // An extension has changed, or is gone. The playbook names its `after` without it.
         return Some(Proposal::new_run(RunOptions { with: Vec::new(), path: Vec::new(), ..args }, PURPOSE));
     };
-    for param in &program.params {
+    // The cleanup returns nodes to service, so it must not wait for the next window.
+    for param in program.params.iter().filter(|param| param.name != WINDOW) {
         add_value(&mut args, &param.name, saved, &old);
     }
     Some(Proposal::new_run(args, PURPOSE))

@@ -1,6 +1,7 @@
 //! The verbs and modules that come with kup: those of the standard library, and those of the providers.
 
 pub mod access;
+pub mod settings;
 pub mod shipped;
 
 use std::sync::LazyLock;

@@ -21,6 +21,7 @@ pub mod request;
 pub mod reviewed;
 pub mod timetable;
 pub mod untrusted;
+pub mod unused_settings;
 pub mod values_connection;
 pub mod verdict;
 pub mod way_back;

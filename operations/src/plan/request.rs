@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use runtime::port::Ports;
 
 use super::other_upgrades;
+use super::unused_settings::UnusedSettings;
 use crate::environment::{Environment, sudo};
 use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
@@ -31,6 +32,8 @@ pub struct RunRequest {
     /// The folder in which the relative paths of the playbook start.
     pub(crate) playbook_dir: PathBuf,
     params: IndexMap<String, GivenValue>,
+    /// The given settings that the playbook does not use.
+    pub unused: UnusedSettings,
     /// The options from which the request was read.
     pub args: RunOptions,
     accepted: Vec<Accepted>,
@@ -53,7 +56,7 @@ impl RunRequest {
         };
 
         let environment = Environment::new(cx, &args)?;
-        let params = params::read(&args)?;
+        let mut params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
 
         let checked = compile::read(file, &args.path, &args.with)?;
@@ -75,10 +78,11 @@ impl RunRequest {
             return Err(Error::reported(Exit::Usage));
         };
 
+        let unused = UnusedSettings::take(cx, &program, &mut params)?;
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;
         let options = cx.global.clone();
-        Ok(RunRequest { program, sources, environment, playbook_dir, params, args, accepted, options })
+        Ok(RunRequest { program, sources, environment, playbook_dir, params, unused, args, accepted, options })
     }
 
     /// Returns the values of the parameters that were given.
@@ -118,6 +122,7 @@ impl RunRequest {
             needs_sudo: self.environment.is_real(),
         };
         let mut planned = planning::plan(ports, request).await?;
+        self.unused.check(&planned.plan, &planned.session.inventory).map_err(Refusal::Params)?;
         if self.environment.is_real() {
             planned.local_node = local_node::find(&planned).await;
         }

@@ -10,6 +10,7 @@ use super::checks::{self, losses};
 use super::names::step_name;
 use super::other_upgrades;
 use super::planning::Planned;
+use super::unused_settings::shadows_window;
 use super::windows::{self, Overrun};
 use crate::options::RunOptions;
 use crate::record::summary::RunSummary;
@@ -34,6 +35,11 @@ impl Verdict {
 
     /// Adds whether the changes of a run that starts now fit into its maintenance windows.
     pub fn with_windows(mut self, program: &Program, planned: &Planned) -> Verdict {
+        if shadows_window(program, &planned.plan) {
+            let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
+            self.warnings.push(Reason::new(Topic::Other, "window", text).with_fix("remove or rename it"));
+        }
+
         self.overrun = windows::overrun(program, planned);
         if let Some(Overrun { window, text, .. }) = &self.overrun {
             self.warnings.push(Reason::new(Topic::Overrun, format!("window {window}"), text));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::Program;
+use dsl::program::{Program, WINDOW};
 use dsl::value::{Batch, BatchSize, Value};
 use dsl::window::Window;
 use engine::params::Origin;
@@ -76,6 +76,15 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
         let until = window.local_time(standing.until);
         let simulated = if is_real { "" } else { ", in simulated time" };
         notes.push(format!("the window {text} {next_change} {until}{simulated}: {effect}{exceptions}"));
+
+        // A values file also applies its window to an urgent repair.
+        let is_from_file = plan.is_set(WINDOW) && plan.origins.get(WINDOW) != Some(&Origin::Set.to_string());
+        if is_from_file
+            && !standing.open
+            && plan.params.get(WINDOW).and_then(Value::as_text) == Some(text.as_str())
+        {
+            notes.push("to start now, add `--window none`".to_string());
+        }
 
         // A snapshot that is taken long before the changes lacks all that happens until then.
         let saves_early =

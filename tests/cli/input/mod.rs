@@ -7,5 +7,6 @@ mod parameters;
 mod record_parameters;
 mod saved_files;
 mod settings;
+mod shared_settings;
 mod spellings;
 mod target;

@@ -34,6 +34,7 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
         return Err("it has a different target".into());
     }
     compare_playbook(saved, request)?;
+    request.unused.check(saved.plan(), &saved.stored.inventory).map_err(|wrong| wrong[0].message.clone())?;
 
     // A resume gives a changed file only to the remaining steps.
     if let Some(path) = saved.changed_files().first() {
