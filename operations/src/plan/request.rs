@@ -82,7 +82,17 @@ impl RunRequest {
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;
         let options = cx.global.clone();
-        Ok(RunRequest { program, sources, environment, playbook_dir, params, unused, args, accepted, options })
+        Ok(RunRequest {
+            program,
+            sources,
+            environment,
+            playbook_dir,
+            params,
+            unused,
+            args,
+            accepted,
+            options,
+        })
     }
 
     /// Returns the values of the parameters that were given.
