@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use dsl::eval::Data;
 use dsl::value::Minor;
 use dsl::written::Release;
-use engine::params::Origin;
+use engine::params::{Origin, RawValue};
 use operations::library::shipped::Shipped;
 use operations::options::{RunOptions, UpgradeForm};
 use operations::plan::params::today;
@@ -69,10 +70,12 @@ pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result
     let given = request.given()?;
     let Some(param) = parameter::of(&request.program) else { return Ok(()) };
     let message = match given.get(TARGET) {
+        Some(value) if value.value(&param.ty).is_ok() => return Ok(()),
         Some(value) => {
-            let Err(why) = value.value(&param.ty) else { return Ok(()) };
-            // The list replaces the general example, which can be a downgrade.
-            format!("`{TARGET}` ({}): {}", value.origin, why.split("; try ").next().unwrap_or_default())
+            let (RawValue::Text(text) | RawValue::Data(Data::Text(text))) = &value.written else {
+                return Ok(());
+            };
+            format!("`{TARGET}` ({}): expected a version, found `{text}`", value.origin)
         }
         None if param.default.is_some() => return Ok(()),
         None => format!("missing value for `{TARGET}`, the version to upgrade to"),
