@@ -27,17 +27,20 @@ E
 # settings of the cluster.
 kubeadm_config() {
   local n=$1 endpoint=$2 ip ips registration; ips=$(node_ips "$n") ip=${ips%,*}
+  local api=v1beta4 flags="[{name: node-ip, value: '$ips'}]" ignored=${IGNORE:+, $IGNORE}
+  # Before v1.31, kubeadm checks the runtime and the images with commands that the lab's crictl lacks.
+  case $FROM in 1.2?.* | 1.30.*) api=v1beta3 flags="{node-ip: '$ips'}" ignored+=", CRI, ImagePull";; esac
   # From v1.35 on, kubeadm refuses the cgroups v1 of this machine.
-  registration="{kubeletExtraArgs: [{name: node-ip, value: '$ips'}], ignorePreflightErrors: [SystemVerification${IGNORE:+, $IGNORE}]}"
+  registration="{kubeletExtraArgs: $flags, ignorePreflightErrors: [SystemVerification$ignored]}"
   if [ "$n" = "$first" ]; then cat <<E
-apiVersion: kubeadm.k8s.io/v1beta4
+apiVersion: kubeadm.k8s.io/$api
 kind: InitConfiguration
 bootstrapTokens: [{token: $TOKEN, ttl: 24h0m0s}]
 certificateKey: $KEY
 localAPIEndpoint: {advertiseAddress: '$ip', bindPort: 6443}
 nodeRegistration: $registration
 ---
-apiVersion: kubeadm.k8s.io/v1beta4
+apiVersion: kubeadm.k8s.io/$api
 kind: ClusterConfiguration
 clusterName: lab${CLUSTER#1}
 kubernetesVersion: v$FROM
@@ -52,7 +55,7 @@ $(kubelet_config)
 $(proxy_config)
 E
   else cat <<E
-apiVersion: kubeadm.k8s.io/v1beta4
+apiVersion: kubeadm.k8s.io/$api
 kind: JoinConfiguration
 discovery:
   bootstrapToken: {apiServerEndpoint: "$endpoint", token: $TOKEN, unsafeSkipCAVerification: true}
