@@ -1,9 +1,10 @@
-"""The scenarios with expired certificates. After the first command, they run only commands that kup has printed."""
+"""The scenarios with neglected clusters. After the first command, they run only commands that kup has printed."""
 
 import re
 import secrets
 import shlex
 import time
+from pathlib import Path
 from typing import Any
 
 from cluster import HERE, Cluster
@@ -133,3 +134,43 @@ def expired_quorum(trial: Any) -> None:
     cluster.on(worker, printed(screen, "systemctl restart kubelet"))
     cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=3m")
     cluster.on(worker, f"openssl x509 -checkend 0 -in {KUBELET}")
+
+
+def lost_server(trial: Any) -> None:
+    """an upgrade after a dead control plane node was deleted with kubectl, which leaves its etcd member"""
+    cluster = trial.cluster
+    dead = cluster.planes.pop()
+    cluster.call(HERE / "node.sh", "kill", dead)
+    time.sleep(20)
+    cluster.kubectl("delete", "node", dead)
+    cluster.kubectl("wait", "--for=delete", "pods", "-A", f"--field-selector=spec.nodeName={dead}", "--timeout=3m")
+
+    screen = run(cluster, f"kup upgrade {trial.new}", BLOCKED)
+    cluster.on(re.findall(r"then run on (\w+): ", screen)[-1], printed(screen, "sudo crictl exec"))
+    run(cluster, f"kup upgrade {trial.new}", 0)
+    trial.expect(trial.new)
+
+
+def install_newest_kubeadm(trial: Any, node: str) -> None:
+    repository = Path(trial.cluster.vars["LAB"], "repo")
+    package = max(repository.rglob("kubeadm_*.deb"), key=lambda path: [int(part) for part in re.findall(r"\d+", path.name)])
+    assert f"_{trial.new[1:]}-" not in package.name, f"run build.sh for a version after {trial.new}"
+    trial.cluster.on(node, f"curl -sfo /root/kubeadm.deb http://pkgs.k8s.lab/{package.relative_to(repository)}")
+    trial.cluster.on(node, "dpkg -i /root/kubeadm.deb && apt-mark hold kubeadm")
+
+
+def servers_first(trial: Any) -> None:
+    """v1.30 to v1.31, where all API servers precede any kubelet; two nodes have a kubeadm that is too new"""
+    cluster = trial.cluster
+    for node in cluster.planes[:2]:
+        install_newest_kubeadm(trial, node)
+    trial.upgrade("std/kubeadm-minor")
+
+    def changed_at(path: str) -> list[int]:
+        return [int(cluster.on(node, f"stat -c %Z {path}")) for node in cluster.planes]
+
+    last_server = max(changed_at("/etc/kubernetes/manifests/kube-apiserver.yaml"))
+    assert last_server < min(changed_at("/usr/bin/kubelet")), "a kubelet was upgraded before the last API server"
+    for node in cluster.planes:
+        assert cluster.on(node, "kubeadm version -o short").strip() == trial.new, f"{node} has another kubeadm"
+        assert "kubeadm" in cluster.on(node, "apt-mark showhold"), f"kubeadm is no longer held on {node}"

@@ -23,7 +23,7 @@ from gpu import gpu
 from hidden_faults import hidden_faults, pull_ahead, rollout
 from leader_moves import leader_moves
 from logs import logs
-from neglected import expired_quorum, neglected
+from neglected import expired_quorum, lost_server, neglected, servers_first
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
 from one_upgrade import bad_single_node, begun_by_hand, downgraded_by_hand, old_proxy, same_command
@@ -181,6 +181,14 @@ def patch(trial: Trial) -> None:
     assert not boots & trial.boots(), "a node did not reboot"
 
 
+def in_place(trial: Trial) -> None:
+    """a patch upgrade without drains, which must not restart the web service's containers"""
+    containers = ["get", "pods", "-l", "app=web", "-o", "jsonpath={..containerStatuses[*].containerID}"]
+    before = trial.cluster.kubectl(*containers)
+    trial.upgrade("std/kubeadm-patch", in_place="true")
+    assert before and trial.cluster.kubectl(*containers) == before, "a container was replaced"
+
+
 def downgrade(trial: Trial) -> None:
     """the next minor version, and back with the playbooks for going back"""
     trial.upgrade("std/kubeadm-minor")
@@ -287,6 +295,6 @@ ROWS = {
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands, logs]
     + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, overlap]
-    + [hidden_faults, rollout, pull_ahead, neglected, expired_quorum]
+    + [hidden_faults, rollout, pull_ahead, neglected, expired_quorum, lost_server, servers_first, in_place]
     + [calico_upgrade, calico_reboot, blocked_vxlan, bad_calico, audit_policy]
 }
