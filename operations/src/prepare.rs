@@ -71,6 +71,7 @@ impl Connection {
         }
         planned.address_holder =
             stdlib::node::own_steps::address_holder(&planned.plan, &planned.session).await;
+        planned.shortcuts = stdlib::node::own_steps::shortcuts(&planned.plan, &planned.session).await;
         planned.node_ports = stdlib::node::own_steps::node_ports(&planned.plan, &planned.session).await;
         rehearse(request, &request.environment, &mut planned);
         Ok(planned)

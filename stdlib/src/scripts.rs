@@ -24,6 +24,7 @@ macro_rules! scripts {
 scripts! {
     ARCHIVE: sh, "kup-archive", "container_runtime/archive.sh";
     ASK: sh, "kup-ask", "packages/ask.sh";
+    CLOSED_PORT: sh, "kup-closed-port", "node/service/closed_port.sh";
     COPY_SQLITE: sh, "kup-copy-sqlite", "etcd/copy_sqlite.sh";
     DNS: bash, "kup-dns", "validate/dns.sh";
     ETCD_LOG: sh, "kup-etcd-log", "kubeadm/upgrade/etcd_log.sh";

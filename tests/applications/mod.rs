@@ -23,6 +23,7 @@ mod marks;
 mod network_causes;
 mod node_evidence;
 mod node_test;
+mod only_server;
 mod overlap;
 mod probes;
 mod random_shapes;

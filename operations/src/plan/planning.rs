@@ -25,7 +25,7 @@ use stdlib::args::{K3sArgs, VerbArgs};
 use stdlib::drain_forecast::{Pace, PlanForecast};
 use stdlib::hosts::Host;
 use stdlib::inventory::{InventoryError, UnreachableNode};
-use stdlib::node::own_steps::{self, Surroundings};
+use stdlib::node::own_steps::{self, Shortcuts, Surroundings};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
@@ -89,6 +89,8 @@ pub struct Planned {
     pub node_ports: Option<String>,
     /// The node that kup is running on, if the plan can reboot it.
     pub(super) local_node: Option<String>,
+    /// The waits that the run cuts short while kubeadm runs.
+    pub(crate) shortcuts: Shortcuts,
     /// Whether kup has rehearsed it.
     pub is_rehearsed: bool,
     /// The notes and warnings of its rehearsal; empty until a command asks for it.
@@ -114,6 +116,7 @@ impl Planned {
         let around = Surroundings {
             address_holder: self.address_holder.clone(),
             node_ports: self.node_ports.clone(),
+            shortcuts: self.shortcuts,
             has_balancers,
             has_autoscaler,
         };
@@ -287,6 +290,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         durations: Durations::default(),
         times: None,
         address_holder: None,
+        shortcuts: Shortcuts::default(),
         node_ports: None,
         local_node: None,
         is_rehearsed: false,

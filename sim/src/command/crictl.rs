@@ -72,7 +72,7 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
     }
     process.world(|w| {
         for component in COMPONENTS {
-            if w.component_up(node, component) && is_wanted(&format!("{component}-{node}"), component) {
+            if has_container(w, node, component) && is_wanted(&format!("{component}-{node}"), component) {
                 ids.extend(container(w, node, component));
             }
         }
@@ -116,10 +116,15 @@ pub(super) fn container(world: &World, node: &str, component: &str) -> Option<St
     Some(format!("{id}{}", static_pods::hash(&id)))
 }
 
+/// An old API server's container keeps running after it has closed its port.
+fn has_container(world: &World, node: &str, component: &str) -> bool {
+    world.component_up(node, component) || (component == "kube-apiserver" && world.nodes[node].has_old_server)
+}
+
 /// Returns the components whose containers run, with the IDs of these containers.
 pub(super) fn running(process: &Process) -> Vec<(&'static str, String)> {
     process.world(|w| {
-        let up = COMPONENTS.into_iter().filter(|component| w.component_up(&process.node, component));
+        let up = COMPONENTS.into_iter().filter(|component| has_container(w, &process.node, component));
         up.filter_map(|component| Some((component, container(w, &process.node, component)?))).collect()
     })
 }
@@ -130,6 +135,7 @@ pub(super) async fn stop(process: &Process, id: &str) -> ToolResult {
     let (component, _) = found.ok_or_else(|| stop_failed(id))?;
     process.busy(300, 900).await?;
     process.world(|w| static_pods::stop_static_pod(w, &process.node, component));
+    process.on(|n| n.has_old_server &= component != "kube-apiserver");
     let seconds = if component == "kube-apiserver" { 8 } else { 4 };
     static_pods::replace_container(process, component, seconds);
     Ok(success(format!("{id}\n")))

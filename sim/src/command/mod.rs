@@ -146,7 +146,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["getent", "ahosts", name] => {
             process.world(|w| virtual_address::resolve(w, name)).map_or_else(|| failure(2, ""), success)
         }
-        ["iptables", "--version"] => success("iptables v1.8.9 (nf_tables)\n"),
+        ["iptables" | "ip6tables", "--version"] => success("iptables v1.8.9 (nf_tables)\n"),
         ["env"] => process.on(|n| success(environment(n))),
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {
             coreutils::df(args, 3_000_000_000)

@@ -3,6 +3,7 @@
 
 use runtime::port::{Command, Output};
 
+use super::kubeadm::only_server;
 use super::sh::{self, Machine};
 use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, rancher, run_instant};
 use crate::cli::{ToolResult, failure, success};
@@ -19,6 +20,7 @@ pub(super) async fn run(
 ) -> ToolResult {
     match (name, args) {
         ("kup-archive", _) => containerd::archive(process, args).await,
+        ("kup-closed-port", [unit, ..]) => only_server::closed_port(process, unit).await,
         ("kup-copy-sqlite", [database, copy]) => rancher::copy_sqlite(process, database, copy).await,
         ("kup-dns", [server, query]) => dns::ask(process, server, query).await,
         ("kup-etcd-log", []) => Ok(process.on(etcd::last_error)),

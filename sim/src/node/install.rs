@@ -149,7 +149,12 @@ impl Node {
     /// Writes the files that kubeadm creates for a kubelet.
     pub(crate) fn write_kubelet_files(&mut self, release: Release) {
         self.files.write(KUBELET_CONFIG, kubelet::config(release), 0o644);
-        self.files.write("/etc/kubernetes/kubelet.conf", "kind: Config\n", 0o600);
+        let mut kubeconfig = "kind: Config\n".to_string();
+        if self.control_plane {
+            let server = crate::world::layout::url(&self.address, self.layout.api_port);
+            kubeconfig.push_str(&format!("clusters:\n- cluster:\n    server: {server}\n"));
+        }
+        self.files.write("/etc/kubernetes/kubelet.conf", kubeconfig, 0o600);
     }
 
     /// Writes the files that kubeadm creates for a control plane. `data` is for a stacked etcd.

@@ -32,7 +32,7 @@ pub(crate) fn run_static_pods(world: &mut World, name: &str) {
 }
 
 /// Starts one static pod from its manifest. If the manifest has changed, this is a new pod; otherwise it is a restart.
-pub(super) fn run_static_pod(world: &mut World, name: &str, component: &str) {
+pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     let Some(node) = world.nodes.get(name) else { return };
     let text = match built_in_image(node, component) {
         Some(image) => {
@@ -64,6 +64,9 @@ pub(super) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     world.static_pods.insert(key, pod);
     if let Some(node) = world.nodes.get_mut(name).filter(|node| node.certificates > now) {
         node.locked_out.retain(|idle| *idle != component);
+    }
+    if let Some(node) = world.nodes.get_mut(name).filter(|_| component == "kube-apiserver") {
+        node.has_old_server = false;
     }
     if component == "etcd" {
         let is_trusted = !world.nodes[name].etcd_certificates.is_zero();

@@ -123,6 +123,8 @@ pub struct Node {
     pub(crate) runtime_running: String,
     /// Why containerd does not work.
     pub(crate) runtime_failure: Option<RuntimeFailure>,
+    /// Whether an API server that kubeadm has replaced still waits for its watches.
+    pub(crate) has_old_server: bool,
     /// The units that `systemd-run` created.
     pub units: IndexMap<String, TransientUnit>,
     /// The services of the user, as far as a command line has named them.

@@ -8,7 +8,7 @@ use engine::plan::{Plan, Step, StepId};
 use serde::Serialize;
 
 use super::typed::{ArgsStruct, VerbArgs};
-use crate::basics::{Deserialize, Duration};
+use crate::basics::{Deserialize, Duration, Version};
 
 /// All structs of this file.
 pub const ARGS_STRUCTS: &[ArgsStruct] = &[
@@ -26,6 +26,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<OsUpgradeArgs>(),
     ArgsStruct::of::<LeaveServiceArgs>(),
     ArgsStruct::of::<KubeadmUpgradeArgs>(),
+    ArgsStruct::of::<KubeadmApplyArgs>(),
     ArgsStruct::of::<KubeletRestartArgs>(),
     ArgsStruct::of::<RestartComponentArgs>(),
     ArgsStruct::of::<InstallRuntimeArgs>(),
@@ -341,6 +342,23 @@ pub struct KubeadmUpgradeArgs {
 
 impl VerbArgs for KubeadmUpgradeArgs {
     const VERBS: &'static [&'static str] = &["kubeadm upgrade apply", "kubeadm upgrade node"];
+}
+
+/// The arguments of `kubeadm upgrade apply` that decide whether kup closes the API port.
+#[derive(Clone, Debug, Deserialize)]
+pub struct KubeadmApplyArgs {
+    /// The target version.
+    pub to: Version,
+    /// Whether the components emulate the previous minor version, and etcd stays.
+    #[serde(default)]
+    pub emulate: bool,
+    /// Whether the only control plane node's API connections are rejected while its etcd restarts.
+    #[serde(default)]
+    pub closes_port: bool,
+}
+
+impl VerbArgs for KubeadmApplyArgs {
+    const VERBS: &'static [&'static str] = &["kubeadm upgrade apply"];
 }
 
 /// The switch of the verbs that restart a kubelet. `install` does so in its undo.

@@ -7,10 +7,9 @@
 use std::net::IpAddr;
 
 use crate::components::component::{SERVER, State, server_port};
+use crate::node::service::closed_port::UNIT;
 use crate::node::service::others;
 use crate::verb::*;
-
-const UNIT: &str = "kup-closed-port";
 
 /// With this flag, a server that ends fails its health check, and still answers for this time. It needs no help.
 /// <https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/>

@@ -31,7 +31,7 @@ pub(crate) fn not_ready(pod: &Pod) -> Problem {
 }
 
 /// Returns whether all containers of the pod are running.
-pub(super) fn runs(pod: &Pod) -> bool {
+pub(crate) fn runs(pod: &Pod) -> bool {
     !api::statuses(pod).is_empty() && api::statuses(pod).iter().all(is_running)
 }
 

@@ -342,11 +342,12 @@ fn systemd_run(unit: &str, command: &Command) -> Command {
 /// replaces unknown ones by nothing (systemd-run(1)): `rm -rf ${dir}/*` would become `rm -rf /*`. It only expands `%`
 /// in unit files, so neither here nor in `--setenv` (systemd: src/core/dbus-execute.c). The option
 /// `--expand-environment=no` only exists since v254.
-fn verbatim(word: &str) -> String {
+pub(crate) fn verbatim(word: &str) -> String {
     word.replace('$', "$$")
 }
 
-fn unit_name(cx: &Context, handle: &Value) -> Result<String> {
+/// Returns the name of the unit in a handle.
+pub(crate) fn unit_name(cx: &Context, handle: &Value) -> Result<String> {
     match handle::read::<Handle>(handle)?.unit {
         Some(unit) => Ok(format!("kup-{}-{unit}", cx.run_id)),
         None => Err(Failure::last("this step's saved state in the journal has no unit name")),

@@ -61,7 +61,7 @@ pub(super) fn add(progress: Progress, warnings: Vec<String>) -> Progress {
 }
 
 /// Returns the warnings in a handle.
-fn kept(handle: &Value) -> Vec<String> {
+pub(super) fn kept(handle: &Value) -> Vec<String> {
     handle::read::<Handle>(handle).unwrap_or_default().warnings
 }
 
@@ -87,7 +87,8 @@ impl<A: Action> Action for KeepWarnings<A> {
     }
 }
 
-fn of(cx: &Context, output: Output) -> Vec<String> {
+/// Returns the warnings in the output of kubeadm.
+pub(super) fn of(cx: &Context, output: Output) -> Vec<String> {
     // The warnings are truncated, so they are masked before.
     let output = cx.secrets.mask_output(output);
     Vec::from_iter(read(&format!("{}\n{}", output.stderr, output.stdout)))

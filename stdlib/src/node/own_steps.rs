@@ -7,7 +7,8 @@ use engine::claim::Name;
 use engine::plan::{Plan, Step};
 use runtime::session::Session;
 
-use super::service;
+use super::service::closed_port::ClosedPort;
+use super::service::{self, old_server};
 pub use crate::node_test::of_plan::node_ports;
 use crate::verb::*;
 
@@ -18,10 +19,19 @@ pub struct Surroundings {
     pub address_holder: Option<String>,
     /// See [`node_ports`].
     pub node_ports: Option<String>,
+    /// See [`shortcuts`].
+    pub shortcuts: Shortcuts,
     /// Whether a Service has the type LoadBalancer.
     pub has_balancers: bool,
     /// Whether Cluster Autoscaler or Karpenter runs.
     pub has_autoscaler: bool,
+}
+
+/// The idle waits that kup cuts short while kubeadm runs.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Shortcuts {
+    ends_old_server: bool,
+    closes_port: bool,
 }
 
 /// Returns the steps with work whose arguments turn something on.
@@ -46,6 +56,28 @@ pub async fn address_holder(plan: &Plan, session: &Session) -> Option<String> {
     service::shared_holder(&Vec::from_iter(servers.map(|node| Host::on(&ports, node)))).await
 }
 
+/// Asks the control plane nodes which shortcuts apply, as the run will.
+pub async fn shortcuts(plan: &Plan, session: &Session) -> Shortcuts {
+    let session = session.for_probes();
+    let mut found = Shortcuts::default();
+    for step in &plan.steps {
+        let Some(upgrade) = KubeadmUpgradeArgs::of_step(step).filter(|_| step.work.is_wanted()) else {
+            continue;
+        };
+        let node = step.node.as_deref().and_then(|name| session.inventory.nodes.get(name));
+        let Some(node) = node.filter(|node| node.control_plane) else { continue };
+        let host = Host::on(&session.ports, node);
+
+        if upgrade.ends_old_server && !found.ends_old_server {
+            found.ends_old_server = old_server::lingering_flags(&host).await.is_some();
+        }
+        if let Some(apply) = KubeadmApplyArgs::of_step(step) {
+            found.closes_port |= ClosedPort::find(&session, &host, &apply).await.is_some();
+        }
+    }
+    found
+}
+
 /// Describes the steps, each as words that follow "kup". The one that can do most harm comes first.
 pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Vec<String> {
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
@@ -65,8 +97,6 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     let moves_leader = has(plan, |leave: LeaveServiceArgs| leave.moves_leader);
     let lists_members =
         has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.lists_members == Some(true));
-    let ends_old_server =
-        has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.ends_old_server);
     let stops_gracefully =
         has_on_server(plan, inventory, |restart: KubeletRestartArgs| restart.stops_gracefully);
     let closes_port = has_on_server(plan, inventory, |restart: RestartComponentArgs| restart.closes_port);
@@ -86,7 +116,8 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
             stops_gracefully && has_other_server && is_minor_upgrade,
             "stops static pods before kubelet upgrades",
         ),
-        (ends_old_server, "stops old API servers"),
+        (around.shortcuts.closes_port, "blocks local API connections while etcd restarts"),
+        (around.shortcuts.ends_old_server, "stops old API servers"),
         (closes_port && has_other_server, "closes the API server port"),
         (marks_for_balancers && around.has_balancers, "removes nodes from load balancers"),
         (marks_for_autoscalers && around.has_autoscaler, "protects nodes from scale-down"),

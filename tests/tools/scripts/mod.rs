@@ -3,6 +3,7 @@
 
 mod archive;
 mod certificates;
+mod closed_port;
 mod node_test;
 mod old_packages;
 mod ssh;

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::facts::{FACTS, Timing};
 use super::init::{cluster_configuration, new_manifest};
-use super::{Run, fail_in_phase, messages};
+use super::{Run, fail_in_phase, messages, only_server};
 use crate::clock;
 use crate::node::process::Killed;
 use crate::node::{power, static_pods};
@@ -143,9 +143,17 @@ impl Phase<'_, '_> {
         }
         let Timing { exited, serving, reported } = FACTS.components[component].seconds;
         // The kubelet reports a new etcd late only if its own API server waits for this member.
-        let is_quick = component == "etcd" && !process.on(|n| n.uses_only_own_member());
-        let reported = if is_quick { serving + 1 } else { reported };
-        static_pods::restart_static_pod(process, component, exited, serving);
+        let reported = match component {
+            "etcd" if !process.on(|n| n.uses_only_own_member()) => serving + 1,
+            "etcd" if only_server::closes_port(process) => serving + only_server::RECONNECT,
+            _ => reported,
+        };
+        if process.world(|w| w.control_plane().count() == 1) {
+            let old = process.on(|n| n.files.text(&self.backup_path(component))).unwrap_or_default();
+            only_server::restart(process, component, &old, exited, serving);
+        } else {
+            static_pods::restart_static_pod(process, component, exited, serving);
+        }
         process.sleep(Duration::from_secs(exited)).await?;
         // The loss of another node does the most harm while the member of this one restarts.
         if !self.is_etcd_next(to) {

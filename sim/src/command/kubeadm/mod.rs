@@ -10,6 +10,7 @@ pub(super) mod images;
 mod init;
 mod join;
 pub(super) mod messages;
+pub(super) mod only_server;
 mod options;
 mod patches;
 mod plan;

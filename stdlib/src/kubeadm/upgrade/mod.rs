@@ -14,6 +14,7 @@ use crate::host::{pod_log, unit_log};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::warnings::KeepWarnings;
 use crate::kubeadm::{emulation, installer, set_version, warnings};
+use crate::node::service::closed_port::ClosedPort;
 use crate::node::service::old_server::{self, OldServer};
 use crate::packages::files::{self, BySource};
 use crate::scripts;
@@ -27,6 +28,7 @@ pub(super) mod download_images;
 mod download_packages;
 mod etcd_last;
 mod etcd_patch;
+mod new_pods;
 pub(crate) mod smooth;
 mod upgrade_apply;
 mod upgrade_node;
@@ -278,7 +280,15 @@ impl Upgrade {
         let cluster = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
         let command = etcd_last::command(cx, host, options, &cluster, argv).await?;
         let old = OldServer::find(cx, host).await;
+        let port = match self {
+            Upgrade::Apply => ClosedPort::find(cx, host, &KubeadmApplyArgs::of(cx)?).await,
+            Upgrade::Node => None,
+        };
+
         let handle = background::begin(cx, host, &command).await?;
+        if let Some(port) = port {
+            port.begin(host, &background::unit_name(cx, &handle)?).await;
+        }
         let handle = old.map_or_else(|| handle.clone(), |old| old.add_to(&handle));
         Ok(background::started(cx, &handle, host, &what))
     }
@@ -289,9 +299,17 @@ impl Upgrade {
         let host = &Host::of(cx)?;
         let what = &format!("`{}`", self.words());
         unit_log::log_on_failure(host, "kubelet");
+        if new_pods::are_awaited(handle)? {
+            return Ok(warnings::add(
+                new_pods::poll(cx, host, handle, result).await?,
+                warnings::kept(handle),
+            ));
+        }
+
         match background::poll(cx, host, handle, what).await {
             Ok(Unit::Ended(output)) if output.ok() => {
-                finish(cx, host).await.map(|()| warnings::done(cx, result, output))
+                finish(cx, host).await?;
+                Ok(warnings::add(new_pods::poll(cx, host, handle, result).await?, warnings::of(cx, output)))
             }
             Ok(Unit::Ended(output)) => {
                 // The cause is truncated, so it is masked before.

@@ -173,6 +173,11 @@ pub(super) fn normalized(address: &str) -> Option<String> {
     address.parse::<IpAddr>().ok().map(|address| address.to_string())
 }
 
+/// Returns the port of a URL, if it names one.
+pub(super) fn port_of(url: &str) -> Option<u16> {
+    Address(url).server().rsplit_once(':')?.1.parse().ok()
+}
+
 /// The `controlPlaneEndpoint` of a cluster.
 pub(super) struct Endpoint {
     /// Its addresses, as a host resolves them.
@@ -192,10 +197,13 @@ impl Endpoint {
         };
         let Some(cluster) = cluster else { return Ok(None) };
         let Some(endpoint) = cluster.value["controlPlaneEndpoint"].as_str() else { return Ok(None) };
+        Endpoint::resolve(host, &format!("https://{endpoint}")).await
+    }
 
-        let url = format!("https://{endpoint}");
-        let name = Address(&url).host();
-        let port = url.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+    /// Resolves the server of a URL on a host.
+    pub(super) async fn resolve(host: &Host, url: &str) -> Result<Option<Endpoint>> {
+        let name = Address(url).host();
+        let port = port_of(url);
         if let Some(address) = normalized(name) {
             return Ok(Some(Endpoint { addresses: vec![address], port }));
         }

@@ -4,6 +4,7 @@
 //! counts only what can really take over. If that does not take over, kup gives it back at once.
 
 mod address;
+pub(crate) mod closed_port;
 pub(crate) mod graceful_stop;
 mod handover;
 mod mark;

@@ -6,11 +6,12 @@
 
 use serde::Serialize;
 
-use super::has_other_server;
 use crate::components::component::{self, SERVER};
+use crate::components::etcd::member::MANIFESTS;
 use crate::components::shutdown;
 use crate::health::probe;
-use crate::host::containers;
+use crate::host::flags::Flags;
+use crate::host::{containers, hash};
 use crate::verb::*;
 
 /// The time for the requests that were open when the port closed.
@@ -23,6 +24,7 @@ const REFUSED: i32 = 7;
 pub(crate) struct OldServer {
     container: String,
     url: String,
+    manifest: String,
 }
 
 /// The fields that the old server has in the handle of a step.
@@ -35,31 +37,57 @@ struct Handle {
     /// Where it answers.
     #[serde(rename = "old_server_url")]
     url: String,
+    /// The hash of its manifest.
+    #[serde(rename = "old_server_manifest")]
+    manifest: String,
 }
 
 impl OldServer {
     /// Finds the server of a host, if it answers now and will not end by itself.
     pub(crate) async fn find(cx: &Context, host: &Host) -> Option<OldServer> {
-        if !has_other_server(cx, host) || !KubeadmUpgradeArgs::of(cx).or_log()?.ends_old_server {
+        if !KubeadmUpgradeArgs::of(cx).or_log()?.ends_old_server {
             return None;
         }
-        let flags =
-            probe::manifest_flags(host).await.or_log().filter(|flags| !shutdown::ends_watches(flags))?;
+        let flags = lingering_flags(host).await?;
+        let manifest = manifest_hash(host).await?;
         let url = format!("{}/readyz", component::server_address(&flags));
         let container = containers::container(host, SERVER).await.or_log()??.id;
-        component::http_status(host, &url).await.or_log()?.ok().then_some(OldServer { container, url })
+        component::http_status(host, &url).await.or_log()?.ok().then_some(OldServer {
+            container,
+            url,
+            manifest,
+        })
     }
 
     /// Adds the server to the handle of a step.
     pub(crate) fn add_to(self, handle: &Value) -> Value {
-        handle::add(handle, &Handle { container: Some(self.container), url: self.url })
+        handle::add(
+            handle,
+            &Handle { container: Some(self.container), url: self.url, manifest: self.manifest },
+        )
     }
+}
+
+/// Returns the flags of a host's server, unless they make it exit by itself.
+pub(crate) async fn lingering_flags(host: &Host) -> Option<Flags> {
+    probe::manifest_flags(host).await.or_log().filter(|flags| !shutdown::ends_watches(flags))
+}
+
+async fn manifest_hash(host: &Host) -> Option<String> {
+    let text = host.read(&format!("{MANIFESTS}/{SERVER}.yaml")).await.or_log()?;
+    Some(hash::of(text.unwrap_or_default()))
 }
 
 /// Ends the server in a handle if it has closed its port. Returns the next handle.
 pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> Value {
-    let Ok(Handle { container: Some(old), url }) = handle::read(handle) else { return handle.clone() };
+    let Ok(Handle { container: Some(old), url, manifest }) = handle::read(handle) else {
+        return handle.clone();
+    };
     if !component::http_status(host, &url).await.is_ok_and(|output| output.code == REFUSED) {
+        return handle.clone();
+    }
+    // While etcd restarts, `closed_port` can refuse connections to a server that must keep running.
+    if manifest_hash(host).await.is_none_or(|now| now == manifest) {
         return handle.clone();
     }
 
@@ -71,7 +99,7 @@ pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> 
     {
         tracing::debug!(host = host.name, failure.message, "the old API server was not ended");
     }
-    handle::add(handle, &Handle { container: None, url })
+    handle::add(handle, &Handle { container: None, url, manifest })
 }
 
 #[cfg(test)]
@@ -87,7 +115,11 @@ mod tests {
         let fixture = Fixture::default().ends(CURL, curl_code, "000", "").says(PS, running);
         let fixture = fixture.says("crictl stop -t 0 old1", "old1\n");
         let cx = fixture.step(&[]);
-        let old = OldServer { container: "old1".into(), url: "https://127.0.0.1:6443/readyz".into() };
+        let old = OldServer {
+            container: "old1".into(),
+            url: "https://127.0.0.1:6443/readyz".into(),
+            manifest: "old".into(),
+        };
         let handle = end_if_closed(&cx, &Host::of(&cx).unwrap(), &old.add_to(&Value::None)).await;
         (fixture.sent().contains("crictl stop"), handle.get("old_server") != Some(&Value::None))
     }
@@ -103,10 +135,17 @@ mod tests {
             let fixture = Fixture::default().says(CURL, "200").says(PS, "old1\n");
             let mut cx = fixture.step(&[("ends_old_server", Value::Bool(is_on))]);
             crate::testing::fixture::node(&mut cx).control_plane = true;
-            let other = Node { name: "n2".into(), control_plane: true, ..Node::default() };
-            std::sync::Arc::make_mut(&mut cx.inventory).nodes.insert("n2".into(), other);
             assert_eq!(OldServer::find(&cx, &Host::of(&cx).unwrap()).await.is_some(), is_on);
         }
+    }
+
+    #[tokio::test]
+    async fn leaves_a_server_that_kubeadm_has_not_replaced() {
+        let cx = Fixture::default().says(CURL, "200").says(PS, "old1\n").step(&[]);
+        let handle = OldServer::find(&cx, &Host::of(&cx).unwrap()).await.unwrap().add_to(&Value::None);
+
+        let cx = Fixture::default().ends(CURL, REFUSED, "000", "").says(PS, "old1\n").step(&[]);
+        assert_eq!(end_if_closed(&cx, &Host::of(&cx).unwrap(), &handle).await, handle);
     }
 
     #[tokio::test]
