@@ -20,6 +20,7 @@ from way_out import (
 # The settings of env.sh for each row. The environment can set other values.
 CLUSTERS = {
     "single-node": {"CPS": "cp1", "WORKERS": ""},
+    "one-server": {"CPS": "cp1", "WORKERS": ""},
     "two-servers": {"CPS": "cp1 cp2", "WORKERS": ""},
     "ipv6": {"LAYOUT": "ipv6", "WORKERS": ""},
     "broken-failover": {"LAYOUT": "keepalived", "WORKERS": ""},
