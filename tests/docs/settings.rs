@@ -28,8 +28,8 @@ kup upgrade --set batch=3 --set soak=10m
 
 ## Shared settings
 
-A values file can contain all of these; the plan lists those that its playbook does not use. kup refuses a plan that would violate \
-`window`, `batch`, `canary_question`, `api_leave`, `way_back`, `gates` or `job_wait`, unless you pass `--set NAME=none`.
+A values file can contain these, `target` and `patch_control_plane`; the plan lists unused ones. kup refuses a plan that would violate \
+`window`, `batch`, `canary_question`, `api_leave`, `way_back`, `gates` or `job_wait`, unless you pass `--set NAME=none` (`way_back=0s`).
 ";
 
 const COMMON: &str = "

@@ -1,19 +1,24 @@
 //! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them only
 //! get a note. A restriction is never dropped: a plan that would violate it is refused.
 
+use dsl::eval::Data;
 use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
 use dsl::value::{Batch, Value};
 use dsl::window::Window;
+use dsl::written::Release;
 use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{Gate, Plan, Step, service};
 use indexmap::{IndexMap, IndexSet};
+use stdlib::playbook_id::PlaybookId;
 
 use super::params::{Given, explained};
 use super::planning::Planned;
-use crate::library::settings;
+use crate::library::{settings, shipped};
 use crate::options::connection;
 use crate::{Context, Error, Exit, Notice, Result};
+
+const WAY_BACK: &str = "way_back";
 
 /// The unused settings by name, each with its value and its source.
 #[derive(Default)]
@@ -25,7 +30,8 @@ impl UnusedSettings {
         let mut unused = UnusedSettings::default();
         let mut errors = Vec::new();
         for (name, value) in given.clone() {
-            let is_lifted = matches!(&value.written, RawValue::Text(text) if text == "none");
+            let is_lifted =
+                matches!(&value.written, RawValue::Text(text) if text == "none" || text == off(&name));
             // On the command line, an unused setting was meant for this playbook, so it is an error.
             let may_be_unused = matches!(value.origin, Origin::Values(_)) || name == WINDOW || is_lifted;
             let is_connection = connection::KEYS.contains(&name.as_str());
@@ -33,7 +39,12 @@ impl UnusedSettings {
                 continue;
             }
             let Some(setting) = find(settings::shared(), &name) else {
-                errors.extend(typo(program, &name, &value.origin));
+                if let Some(valid) = cluster_wide(&name, &value) {
+                    given.shift_remove(&name);
+                    unused.0.insert(name, (valid, value.origin));
+                } else {
+                    errors.extend(misplaced(&name, &value).or_else(|| typo(program, &name, &value.origin)));
+                }
                 continue;
             };
 
@@ -75,9 +86,16 @@ impl UnusedSettings {
         let mut errors = Vec::new();
         for (name, (value, origin)) in &self.0 {
             if let Some((why, fix)) = violation(name, value, plan, inventory) {
+                let lift = format!("`--set {name}={}`", off(name));
+                let hint = match (PlaybookId::of(&plan.title), name.as_str()) {
+                    (PlaybookId::BuiltIn(_), "api_leave") => format!(
+                        "remove the node from the load balancer by hand, run with {lift}, then add the node back"
+                    ),
+                    _ => format!("use {lift} to run without it, or {fix}"),
+                };
                 errors.push(ParamError {
                     message: format!("this playbook cannot obey `{name}` ({origin}): {why}"),
-                    hint: format!("use `--set {name}=none` to run without it, or {fix}"),
+                    hint,
                     missing: None,
                 });
             }
@@ -98,13 +116,55 @@ fn find<'p>(program: &'p Program, name: &str) -> Option<&'p Param> {
     program.params.iter().find(|param| param.name == name)
 }
 
-fn is_for_playbook(program: &Program, name: &str, value: &GivenValue) -> bool {
+/// Returns the value that disables a restriction.
+fn off(name: &str) -> &'static str {
+    if name == WAY_BACK { "0s" } else { "none" }
+}
+
+/// Returns whether a playbook receives a given value.
+pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue) -> bool {
     let Some(own) = find(program, name) else { return false };
+    // A patch can be downgraded at any time, so a file's rollback window only applies to minor upgrades.
+    let is_patch = PlaybookId::of(&program.title) == PlaybookId::BuiltIn("kubeadm-patch");
+    if is_patch && name == WAY_BACK && matches!(value.origin, Origin::Values(_)) {
+        return false;
+    }
+
     // In std/etcd-restore, `key` is a private key, but `key = "fetch"` means the package repository's key.
     let is_namesake = own.ty.is_secret()
         && value.value(&own.ty).is_err()
         && find(settings::shared(), name).is_some_and(|setting| value.value(&setting.ty).is_ok());
     !is_namesake
+}
+
+/// Returns the value of a playbook parameter that describes the cluster, and is safe for other playbooks to ignore.
+fn cluster_wide(name: &str, value: &GivenValue) -> Option<Value> {
+    let RawValue::Data(data) = &value.written else { return None };
+    match (name, data) {
+        ("target", Data::Text(text)) if Release::read(text).is_ok() => Some(Value::Text(text.clone())),
+        ("patch_control_plane", Data::Bool(patches)) => Some(Value::Bool(*patches)),
+        _ => None,
+    }
+}
+
+/// Returns the error for a key in a values file that belongs in a fleet file, or to another built-in playbook.
+fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
+    let Origin::Values(file) = &value.origin else { return None };
+    let declaration = format!("\nparam {name}:");
+    let owners = shipped::all().filter(|playbook| playbook.text.contains(&declaration));
+    let owners: Vec<String> = owners.map(|playbook| format!("std/{}", playbook.name)).collect();
+
+    let hint = if name == "set" || name.starts_with("set.") {
+        "remove the `set.` prefix or the `[set]` header, which only fleet files use".to_string()
+    } else if owners.is_empty() {
+        return None;
+    } else {
+        format!(
+            "it belongs to {}; remove it from the file, and pass it with `--set` where needed",
+            owners.join(", ")
+        )
+    };
+    Some(ParamError { message: format!("{file}: unknown parameter `{name}`"), hint, missing: None })
 }
 
 /// Returns the error for a name that is closest to an unused setting or a connection key, which the plan cannot suggest.
@@ -164,7 +224,7 @@ fn violation(
                 format!("it disrupts the API server on {node} without removing it from the load balancer");
             Some((why, "add `leave service` and `return to service` to the playbook"))
         }
-        ("way_back", Value::Duration(1..)) => {
+        (WAY_BACK, Value::Duration(1..)) if !stays_in_minor(plan, inventory) => {
             let upgrades = changes().any(|step| service::upgraded_server(step).is_some())
                 && !plan.steps.iter().any(Step::may_downgrade);
             let why = "it upgrades the control plane without a rollback window".to_string();
@@ -172,6 +232,12 @@ fn violation(
         }
         _ => None,
     }
+}
+
+fn stays_in_minor(plan: &Plan, inventory: &Inventory) -> bool {
+    let Some(Value::Version(target)) = plan.params.get("target") else { return false };
+    let oldest = inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).min();
+    oldest.is_some_and(|version| version.minor() == target.minor())
 }
 
 fn disrupted_worker<'s>(step: &'s Step, inventory: &Inventory) -> Option<&'s str> {
@@ -194,6 +260,12 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     }
     for node in plan.steps.iter().filter_map(service::rotated_out) {
         servers.shift_remove(node);
+    }
+
+    // A joining machine has no traffic yet, and the other servers restart afterwards only if they list etcd members.
+    let is_replacement = PlaybookId::of(&plan.title) == PlaybookId::BuiltIn("node-replace");
+    if is_replacement && plan.params.get("gone") == Some(&Value::Bool(true)) {
+        return None;
     }
 
     // Static pods survive a drain, and a restart of the kubelet or the runtime.

@@ -10,6 +10,7 @@ use crate::files::paths::path_from;
 use crate::options::RunOptions;
 use crate::options::stored::{has_other_hosts, has_values_file, load_run_options};
 use crate::plan::params::{self, Given};
+use crate::plan::unused_settings::is_for_playbook;
 use crate::plan::way_back::written;
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
@@ -80,6 +81,10 @@ fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(Str
         let origin = saved.plan().origins.get(name).map_or("", String::as_str);
         // The command line and the environment have overridden the file from the start.
         if origin.starts_with("--set") || origin.starts_with('$') {
+            continue;
+        }
+
+        if given.get(name).is_some_and(|value| !is_for_playbook(&playbook.program, name, value)) {
             continue;
         }
 

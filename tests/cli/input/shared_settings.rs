@@ -1,5 +1,6 @@
 //! One values file serves all playbooks: unused settings get a note, and restrictions are obeyed or refused.
 
+use crate::cli::run_id;
 use crate::support::playbooks::{job, jobs};
 use crate::support::simulation::{CONFIG_MAP, CONFIGURATION, Job};
 use crate::support::{Kup, Ran, repository, side_by_side, snapshot};
@@ -80,6 +81,9 @@ fn an_unused_setting_is_still_validated() {
     for (values, error) in [
         ("etcd_pach = []", "did you mean `etcd_patch`?"),
         ("frobnicate = 1", "prod.toml: unknown parameter `frobnicate`"),
+        ("which = ['w1']", "it belongs to std/cilium, std/node-reboot"),
+        ("set.batch = 3", "remove the `set.` prefix"),
+        ("target = 'w1'", "unknown parameter `target`"),
         ("soak = true", "`soak` (prod.toml): expected"),
         ("failures = -1", "must not be negative"),
         ("windows = \"Thu 22:00-02:00 UTC\"", "is not the maintenance window"),
@@ -149,4 +153,32 @@ fn maintenance_playbooks_ask_the_canary_question_and_use_the_load_balancer() {
         built_in("plan", &reboot, &values).exits(0).json()[0]["questions"].to_string().contains("shop up")
     );
     built_in("run --yes", &job("encryption-key"), &values).exits(0).prints("drop/cp3/leave-service");
+}
+
+#[test]
+fn only_a_running_machine_must_leave_the_load_balancer_before_its_replacement() {
+    let kup = Kup::new().with("prod.toml", BALANCER);
+    let plan = "plan std/node-replace --set old=cp2 --values prod.toml --sim 3+1@v1.36.8";
+    kup.run(&format!("{plan} --set gone=true")).exits(0).says(NOTE);
+    kup.run(plan).exits(2).says("by hand, run with `--set api_leave=none`");
+    kup.run(&format!("{plan} --set api_leave=none")).exits(0);
+}
+
+#[test]
+fn the_rollback_window_in_a_file_applies_only_to_minor_upgrades() {
+    let kup = Kup::new().with("prod.toml", "way_back = '7d'\ncanary_question = 'Go?'");
+    let enter = |words: &str| kup.run(&format!("{words} --values prod.toml --sim 1+2@v1.33.4"));
+    enter("plan std/kubeadm-and-os v1.34.2").exits(2).says("`--set way_back=0s`");
+    enter("plan std/kubeadm-and-os v1.34.2 --set way_back=0s").exits(0);
+    enter("plan v1.33.5 --way-back 7d").exits(4).says("way_back=0s");
+
+    enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: way_back\n"));
+    kup.run(&format!("approve {} --values prod.toml", run_id(&kup))).exits(0);
+}
+
+#[test]
+fn an_upgrade_and_an_os_patch_share_a_file() {
+    let values = "target = 'v1.34'\npatch_control_plane = false";
+    built_in("plan", &job("os-patch"), values).exits(0).says(&format!("{NOTE}: target\n"));
+    built_in("plan", &job("kubeadm-minor"), values).exits(0).says(&format!("{NOTE}: patch_control_plane\n"));
 }
