@@ -102,7 +102,8 @@ fn explain_arguments(error: clap::Error) -> Exit {
 /// because the journal has all events.
 fn executes_a_run(command: &Command) -> bool {
     if let Command::Upgrade(args) = command {
-        return !args.dry_run && !args.form.is_set() && args.run.args.options().file.is_some();
+        let is_list = args.run.args.options().file.is_none() && !args.needs_version();
+        return !args.dry_run && !args.form.is_set() && !is_list;
     }
     matches!(
         command,

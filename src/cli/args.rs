@@ -447,6 +447,13 @@ pub(crate) struct UpgradeArgs {
     pub(crate) run: RunCommand,
 }
 
+impl UpgradeArgs {
+    /// Returns whether an option asks for more than the list of versions.
+    pub(crate) fn needs_version(&self) -> bool {
+        self.run.yes || self.form.is_set() || self.run.key.is_some() || self.run.plan.is_some()
+    }
+}
+
 /// Adapts an option of `kup run` to `kup upgrade`, which chooses the playbook by the cluster.
 fn for_upgrade(arg: Arg) -> Arg {
     let version = "Target version: v1.37.4, or v1.37 for its latest usable patch";
@@ -635,7 +642,7 @@ fn for_rehearsal(arg: Arg) -> Arg {
         }
         "answer" => arg.requires(Reset),
         "hosts" | "no_cluster" | "fault" | "approval_codes" => {
-            arg.hide(true).conflicts_with_all(["file", "sim"])
+            arg.hide(true).conflicts_with_all(["file", "sim", "values"])
         }
         _ => arg,
     }

@@ -1,10 +1,11 @@
-//! Adds the connection in a values file to the command line. All other code sees ordinary options, so a stored run and its
-//! suggested commands still reach the same cluster after the file is edited or deleted.
+//! Adds a values file's connection and version to the command line. All other code sees ordinary options, so a stored run and
+//! its suggested commands still reach the same cluster after the file is edited or deleted.
 
 use std::path::Path;
 
 use operations::options::connection::Connection;
 use operations::plan::values_connection::{self, Receiver};
+use operations::upgrade::parameter;
 use operations::{Error, Result, one_line};
 
 use super::Cli;
@@ -13,6 +14,7 @@ use super::args::{Command, GlobalArgs, RehearseArgs, RunArgs, RunsAction, Upgrad
 /// Fills in the connection options that the command line omits.
 pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -> Result<()> {
     let Some(file) = global.values.clone() else { return Ok(()) };
+    fill_version(command)?;
     match command {
         Command::Plan { args, .. } | Command::Rbac { args, .. } => with_nodes(cli, &file, global, args),
         Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
@@ -39,6 +41,23 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -
             Ok(())
         }
     }
+}
+
+/// Uses the file's `target` if a command needs a version and has none. `kup run` is excluded: a forgotten playbook must not
+/// start an upgrade.
+fn fill_version(command: &mut Command) -> Result<()> {
+    let args = match command {
+        Command::Upgrade(upgrade) if upgrade.needs_version() => &mut upgrade.run.args,
+        Command::Plan { args, .. }
+        | Command::Rbac { args, .. }
+        | Command::Rehearse(RehearseArgs { run: args, .. }) => args,
+        _ => return Ok(()),
+    };
+    let options = args.options();
+    if options.file.is_none() {
+        args.file = parameter::in_values_file(&options)?.map(Into::into);
+    }
+    Ok(())
 }
 
 /// Selects the cluster of a new run. Returns the file's connection, which is empty for a simulation.

@@ -11,9 +11,9 @@ use engine::params::{Origin, RawValue};
 use super::cluster_kind::KnownCluster;
 use super::target::{Target, of_earlier_runs, reachable_minors};
 use crate::options::RunOptions;
-use crate::plan::params::Given;
+use crate::plan::params::{Given, values_file};
 use crate::plan::request::RunRequest;
-use crate::{Context, Result};
+use crate::{Context, Error, Result};
 
 /// The name of the parameter.
 pub const TARGET: &str = "target";
@@ -25,6 +25,20 @@ pub fn of(program: &Program) -> Option<&Param> {
     let mut arguments =
         program.called().filter(|task| verbs.contains(task.name.as_str())).flat_map(|verb| &verb.params);
     arguments.any(|argument| argument.ty == Type::Version).then_some(param)
+}
+
+/// Returns the version in a values file, unless an option or the environment overrides it.
+pub fn in_values_file(args: &RunOptions) -> Result<Option<String>> {
+    let is_overridden = args.set.iter().chain(&args.set_file).any(|pair| pair.starts_with("target="))
+        || std::env::vars_os().any(|(name, _)| name.eq_ignore_ascii_case("KUP_PARAM_target"));
+    let Some(file) = args.values.as_deref().filter(|_| !is_overridden) else { return Ok(None) };
+
+    match values_file(file)?.shift_remove(TARGET).map(|value| value.written) {
+        None => Ok(None),
+        Some(RawValue::Data(Data::Text(text))) if Release::read(&text).is_ok() => Ok(Some(text)),
+        Some(_) => Err(Error::usage(format!("`{TARGET}` ({}): expected a version", file.display()))
+            .hint("`kup upgrade` lists the available versions")),
+    }
 }
 
 /// Returns the given minor version, if the playbook needs a patch of it.

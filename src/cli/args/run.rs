@@ -26,7 +26,7 @@ pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
     /// A version such as v1.37, or a playbook: a file or `std/NAME`.
-    #[arg(value_name = VERSION_OR_FILE, required_unless_present = "sim")]
+    #[arg(value_name = VERSION_OR_FILE, required_unless_present_any = ["sim", "values"])]
     pub(crate) file: Option<PathBuf>,
     /// The playbook's target version, e.g. v1.37.
     #[arg(value_name = "TARGET", value_parser = version)]
@@ -96,6 +96,10 @@ pub(crate) struct RunArgs {
 }
 
 fn version(text: &str) -> Result<String, &'static str> {
+    // The command answers these with the versions that the cluster can reach.
+    if ["latest", "newest", "next", "stable"].contains(&text) {
+        return Ok(text.to_string());
+    }
     Release::read(text)
         .map(|_| text.to_string())
         .map_err(|_| "only a version such as v1.37 can follow the playbook")

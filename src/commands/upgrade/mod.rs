@@ -18,6 +18,7 @@ use crate::style::{CYAN, RESET, Style};
 
 /// Upgrades the cluster, or lists its possible versions.
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
+    let needs_version = args.needs_version();
     let UpgradeArgs { dry_run, form, run: command } = args;
     if command.args.options().file.is_some() {
         return if dry_run || form.is_set() {
@@ -32,7 +33,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
             .hint(format!("pass the version as an argument: `kup upgrade {}`", shell_word(version))));
     }
     // An empty variable in a script must not look like a finished upgrade.
-    if command.yes || form.is_set() || command.key.is_some() || command.plan.is_some() {
+    if needs_version {
         return Err(Error::usage("no version was given").hint("`kup upgrade` lists the available versions"));
     }
     compile::open_project(Path::new("."))?;

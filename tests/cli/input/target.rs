@@ -23,6 +23,7 @@ fn each_natural_spelling_gives_the_target_of_kup_upgrade() {
         &format!("up.kup {expected}"),
         "up.kup --set target=v1.34",
         "up.kup --values prod.toml",
+        "--values prod.toml",
         "up.kup --set-file target=version",
         "std/kubeadm-minor --failures 1 1.34",
     ] {
@@ -49,6 +50,7 @@ fn other_spellings_get_a_hint() {
         ("std/kubeadm-patch", "available versions: v1.33.13\n"),
         ("std/kubeadm-hops", "v1.34.13, v1.35."),
         ("up.kup --set target=latest", "available versions"),
+        ("up.kup latest", "available versions: v1.33.13, v1.34.13\n"),
         ("up.kup --set taget=v1.34", "did you mean `target`?"),
         ("up.kup target=v1.34", "--set target=v1.34"),
         ("up.kup --target v1.34", "--set target=v1.34"),
@@ -92,4 +94,14 @@ fn other_software_gets_no_kubernetes_patch() {
         .run(&format!("plan mesh.kup 1.34 {SIM}"))
         .exits(2)
         .says("expected a version");
+}
+
+#[test]
+fn the_target_in_a_file_starts_an_upgrade_only_on_request() {
+    let kup = Kup::new().with("v.toml", "target = 'v1.34.2'").with("bad.toml", "target = 'std/os-patch'");
+    kup.run(&format!("upgrade --values v.toml {SIM}")).exits(0).prints("v1.33.13");
+    kup.run(&format!("run --values v.toml {SIM} --yes")).exits(2).says("no playbook specified");
+    kup.run(&format!("plan --values bad.toml {SIM}")).exits(2).says("expected a version");
+    kup.run("plan --values bad.toml").exits(2).says("expected a version");
+    kup.run(&format!("upgrade --values v.toml {SIM} --yes")).exits(0).says("target=v1.34.2");
 }
