@@ -8,6 +8,7 @@ use engine::event::Outcome;
 use engine::plan::USUAL_ADVICE;
 use engine::scheduler::{Mode, StepState};
 use indexmap::IndexMap;
+use operations::advice::unpatched;
 use operations::one_line;
 use operations::plan::estimate::about;
 use operations::record::cluster_summary::ClusterSummary;
@@ -85,10 +86,18 @@ fn done(saved: &RunRecord) -> String {
             let some = if nodes < all { format!("{nodes} of {all} nodes of ") } else { String::new() };
             format!("{verb} {some}{cluster} to {version} in {time}{except}.")
         }
+        None if changes == 0 && skips_control_plane(saved) => {
+            format!("Done in {time}{except}. Nothing was changed on {cluster}.")
+        }
         None if changes == 0 => format!("Done in {time}{except}. No changes were needed on {cluster}."),
         None => format!("Done{except}: {} on {cluster} in {time}.", count(changes, "change")),
     };
     format!("{BOLD}{}{text}{RESET}", if except.is_empty() { GREEN } else { YELLOW })
+}
+
+/// Returns whether a run cannot claim that the whole cluster is up to date.
+pub(crate) fn skips_control_plane(saved: &RunRecord) -> bool {
+    !unpatched::nodes(saved.plan(), &saved.stored.inventory).is_empty()
 }
 
 fn rolled_back(saved: &RunRecord) -> String {

@@ -7,6 +7,7 @@ use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
 use engine::problem::{Accepted, accepting};
 use operations::advice::before_run::{WayOut, accepted_names, way_out};
+use operations::advice::unpatched;
 use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::plan::checks::drains::order_line;
@@ -255,7 +256,7 @@ fn print_blockers(console: Console, planned: &Planned) {
 /// has no notes about kup's own rehearsal.
 fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
     let plan = &planned.plan;
-    let mut all = Vec::new();
+    let mut all = Vec::from_iter(unpatched::note(plan, &planned.session.inventory));
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
         all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }

@@ -192,7 +192,15 @@ impl RunOutput {
         let text = match outcome {
             Outcome::Done => {
                 let is_unchanged = self.changes == 0 && !self.has_changed;
-                let because = if is_unchanged { ", already up to date" } else { "" };
+                let because = if !is_unchanged {
+                    ""
+                } else if !ending::skips_control_plane(saved) {
+                    ", already up to date"
+                } else if saved.stored.inventory.nodes.values().any(|node| node.is_worker()) {
+                    ", workers already up to date"
+                } else {
+                    ", no workers to patch"
+                };
                 let color = if saved.is_done_with_exceptions() { YELLOW } else { GREEN };
                 format!("{color}{}{RESET}: {changes} in {time}{because}", state_text(saved))
             }

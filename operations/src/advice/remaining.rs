@@ -118,6 +118,9 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
         lines.push(format!("if {joins}: {}", command.line(saved)));
     }
 
+    if is_done {
+        lines.extend(super::unpatched::after_run(saved));
+    }
     if saved.is_aborted() {
         for node in deleted_nodes(saved) {
             lines.push(format!(

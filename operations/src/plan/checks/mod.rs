@@ -14,7 +14,7 @@ pub(super) mod local_node;
 mod logins;
 pub(super) mod losses;
 pub(super) mod needs;
-pub(super) mod only;
+pub(crate) mod only;
 mod outages;
 mod pace;
 mod repeats;

@@ -15,7 +15,7 @@ use crate::plan::reasons::{Reason, Topic};
 use crate::wording::first_of;
 
 /// The parameter that extends `std/os-patch` to the control plane.
-const PATCH_CONTROL_PLANE: &str = "patch_control_plane";
+pub(crate) const PATCH_CONTROL_PLANE: &str = "patch_control_plane";
 
 /// Adds the value that selecting a control plane node implies. An explicit value wins.
 pub(in crate::plan) fn with_implied(program: &Program, given: &Given, inventory: &Inventory) -> Given {
