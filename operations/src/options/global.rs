@@ -134,6 +134,29 @@ impl GlobalOptions {
         one_line(&text)
     }
 
+    /// Completes a command for a run that has no ID yet, so the options must select it.
+    pub fn complete_before_run(&self, command: &str, args: &RunOptions) -> String {
+        let mut text = self.complete(command);
+        // A context selects only real runs.
+        if args.sim.is_some() {
+            return text;
+        }
+
+        let mut options = self.access_options();
+        options.retain(|(name, _)| matches!(*name, "--kubeconfig" | "--context"));
+        if options.is_empty()
+            && let Some(file) = args.values.as_ref().filter(|file| file.is_file())
+        {
+            options.push(("--values", file.to_string_lossy().into_owned()));
+        }
+        for (name, value) in options {
+            if !has_option(&text, name) {
+                text += &format!(" {name} {}", shell_word(&value));
+            }
+        }
+        one_line(&text)
+    }
+
     /// Adds the necessary options to the commands that a hint quotes: `` `kup run std/certs-renew` ``.
     pub fn complete_hint(&self, hint: &str) -> String {
         const KUP: &str = "`kup ";

@@ -29,6 +29,12 @@ impl ClusterName {
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
     }
 
+    /// Returns the kubeconfig context, if kup reached the cluster through one.
+    pub fn context(&self) -> Option<&str> {
+        (!self.server.is_empty() && !self.name.is_empty() && self.name != self.server)
+            .then_some(self.name.as_str())
+    }
+
     /// Returns the name of a simulated cluster, or of hosts without a cluster.
     pub(crate) fn without_kubeconfig(args: &RunOptions) -> ClusterName {
         let hosts = args.hosts.as_ref().map(|file| file.display().to_string());

@@ -5,7 +5,8 @@ use dsl::value::Value;
 use dsl::window::Window;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
-use operations::options::RunOptions;
+use operations::advice::unpatched;
+use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::order_line;
 use operations::plan::laws;
 use operations::plan::planning::Planned;
@@ -38,6 +39,18 @@ pub(crate) struct People {
 impl PlanView<'_> {
     /// Returns the change request.
     pub(crate) fn change_request(&self, people: &People) -> String {
+        // The commands are entered days later, when the current context may be a different one.
+        let context = self.global.context.as_deref().or(self.planned.cluster.context()).map(String::from);
+        let global = GlobalOptions { context, ..self.global.clone() };
+        PlanView { global: &global, ..*self }.document(people)
+    }
+
+    /// Completes a command that acts on the planned run.
+    fn for_run(&self, command: &str) -> String {
+        self.global.complete_before_run(command, self.args)
+    }
+
+    fn document(&self, people: &People) -> String {
         let mut page = Page::default();
         let mut appendix = Page::default();
 
@@ -131,6 +144,7 @@ impl PlanView<'_> {
         for finding in &plan.accepted {
             points.push(literal(&accepted(finding)));
         }
+        points.extend(unpatched::note(plan, &self.planned.session.inventory).map(|note| prose(&note)));
         for note in laws::notes(plan, &self.request.sources) {
             points.push(prose(&note));
         }
@@ -294,9 +308,9 @@ impl PlanView<'_> {
              decides whether to continue or roll back."
         ));
         page.commands(&[
-            ("show progress, downtime so far, and what to do next", self.global.complete("kup status")),
-            ("pause once the running steps finish", self.global.complete("kup pause")),
-            ("continue", self.global.complete("kup resume")),
+            ("show progress, downtime so far, and what to do next", self.for_run("kup status")),
+            ("pause once the running steps finish", self.for_run("kup pause")),
+            ("continue", self.for_run("kup resume")),
         ]);
     }
 
@@ -336,7 +350,7 @@ impl PlanView<'_> {
             match &phase.command {
                 Some(command) => {
                     page.paragraph(&format!("**{when}** It takes {}. {loses}", phase.takes));
-                    page.code(command);
+                    page.code(&if phase.is_new_run { command.clone() } else { self.for_run(command) });
                 }
                 None => page.paragraph(&format!("**{when}** Rollback is not possible. {loses}")),
             }
@@ -353,13 +367,13 @@ impl PlanView<'_> {
                  NotReady, but must be reachable; exclude a dead worker with `--without NODE`. If the \
                  upgrade is paused, abort it first:"
             ));
-            page.code(&self.global.complete("kup abort --why 'rolling back'"));
+            page.code(&self.for_run("kup abort --why 'rolling back'"));
         }
 
         if let Some(replace) = self.afterwards().replacement() {
             page.paragraph(
                 "**If a control plane node is lost.** Do not restart any other control plane node. If you \
-                 can, bring the machine back up and run `kup resume`. Otherwise, replace it with the \
+                 can, bring the machine back up and resume the run. Otherwise, replace it with the \
                  command below and start the upgrade again. After that, only the workers can be \
                  downgraded, because the new node has no manifests from the old version.",
             );
@@ -374,8 +388,8 @@ impl PlanView<'_> {
 
         page.paragraph("After the change:");
         let mut commands = vec![
-            ("must report `done` with no exceptions", self.global.complete("kup status")),
-            ("save a report for the ticket", self.global.complete("kup report") + " > report.html"),
+            ("must report `done` with no exceptions", self.for_run("kup status")),
+            ("save a report for the ticket", self.for_run("kup report") + " > report.html"),
         ];
         if let Some(command) = self.afterwards().validation() {
             commands.push(("check health, versions, DNS and workloads again", command));

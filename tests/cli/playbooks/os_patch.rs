@@ -232,3 +232,25 @@ fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
     let resumed = kup.run("resume --accept node-test@open-files --why tested --yes --json").exits(0);
     assert_eq!(nodes_of(&changes(&resumed), "os upgrade").len(), 2);
 }
+
+#[test]
+fn a_skipped_control_plane_is_reported_with_the_command_that_patches_it() {
+    let kup = Kup::new();
+    let plan = "plan std/os-patch --sim 1+2@v1.36.8";
+    let note = "this plan skips the control plane (cp1)";
+    kup.run(plan).exits(0).prints("verdict: ready\n").says(note);
+    kup.run(&format!("{plan} --markdown")).prints(note);
+    for option in ["--only workers", "--set patch_control_plane=true"] {
+        assert!(!kup.run(&format!("{plan} {option}")).exits(0).stderr.contains(note));
+    }
+
+    for option in ["--yes", "--yes --set patch_control_plane=false"] {
+        let screen = kup.run(&format!("run std/os-patch --sim 1+0@v1.36.8 {option}")).exits(0).stderr;
+        assert!(!screen.contains("up to date") && !screen.contains("were needed"), "{screen}");
+        kup.run("status").prints("this run skipped the control plane (cp1)");
+
+        let command = screen.split_once("to patch it, run `kup ").unwrap().1.split('`').next().unwrap();
+        let patched = kup.enter(&format!("{command} --yes")).exits(0).prints("os upgrade");
+        assert!(!patched.stderr.contains("skipped the control plane"), "{}", patched.stderr);
+    }
+}
