@@ -14,6 +14,7 @@ use crate::plan::unused_settings::is_for_playbook;
 use crate::plan::way_back::written;
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
+use crate::run::new_settings;
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// Fails if the command's `--values` contradicts the run. Otherwise returns warnings about the values that have no effect.
@@ -43,11 +44,11 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
     changed.retain(|(key, _)| !overridden.contains_key(key));
 
     let mut keys = Vec::new();
-    let mut options: String = set.iter().map(|pair| format!(" --set {}", shell_word(pair))).collect();
+    let mut pairs = set.to_vec();
     for (key, value) in changed {
         match value {
             Some(value) => {
-                options += &format!(" --set {}", shell_word(&format!("{key}={value}")));
+                pairs.push(format!("{key}={value}"));
                 keys.push(key);
             }
             None => {
@@ -60,11 +61,25 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
     }
 
     let text = one_line(&format!("`{name}` and run {} differ in `{}`", saved.id(), keys.join("`, `")));
+    let or_keep = format!("or keep the run's values: `{}`", saved.command(verb));
+
+    // Suggest `kup resume --set` only if it accepts these values. Its refusal has the alternatives.
+    if let Err(refusal) = new_settings::read(saved, &pairs, "") {
+        if named.is_none() {
+            warnings.push(format!("{text}; the run keeps its values, and the file applies to the next run"));
+            return Ok(warnings);
+        }
+        let mut error = Error::new(Exit::Blocked, format!("{text}; {}", refusal.message));
+        error.hints = refusal.hints;
+        return Err(error.hint(or_keep));
+    }
+
+    let options: String = pairs.iter().map(|pair| format!(" --set {}", shell_word(pair))).collect();
     let apply = saved.options.complete(&format!("kup resume {}{options}", saved.id()));
     if named.is_some() {
         return Err(Error::new(Exit::Blocked, text)
             .hint(format!("apply the file's values: `{apply}`"))
-            .hint(format!("or keep the run's values: `{}`", saved.command(verb))));
+            .hint(or_keep));
     }
     warnings.push(format!("{text}; the run keeps its values unless you use `{apply}`"));
     Ok(warnings)
