@@ -7,6 +7,7 @@ use operations::advice::next_command;
 use operations::environment::simulation;
 use operations::record::key;
 use operations::record::run_record::RunRecord;
+use operations::record::selection::narrow_to_values;
 use operations::run::archive;
 use operations::wording::count;
 use operations::{Exit, Result, one_line, printable};
@@ -37,6 +38,18 @@ fn list(cli: &Cli) -> Result<Exit> {
     runs.retain(|run| store.get(run).is_some_and(|folder| folder.journal().exists()));
     if runs.is_empty() {
         console.say(&JournalError::NoRuns.hinted().message);
+    }
+
+    // Released versions list all runs despite `--context`, and scripts may rely on that.
+    let global = &cli.context.global;
+    let total = runs.len();
+    narrow_to_values(&cli.context, &mut runs)?;
+    if runs.len() < total {
+        let hidden = count(total - runs.len(), "run");
+        console
+            .note(&format!("`--values` hides {hidden}; to list all, run `{}`", global.complete("kup runs")));
+    } else if total > 0 && global.values.is_none() && global.context.is_some() {
+        console.note("`--context` does not filter this list; `--values` does");
     }
 
     let mut rows = Vec::new();

@@ -14,7 +14,7 @@ pub mod open_runs;
 pub mod place;
 pub mod proposal;
 pub mod run_record;
-mod selection;
+pub mod selection;
 pub mod state;
 pub(crate) mod stored_playbook;
 pub mod summary;

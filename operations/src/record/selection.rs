@@ -338,6 +338,44 @@ fn machines_of_file(cx: &Context, file: &Path) -> Vec<Machines> {
     found
 }
 
+/// Keeps only the runs on the cluster that `--values` describes.
+pub fn narrow_to_values(cx: &Context, runs: &mut Vec<String>) -> Result<()> {
+    let Some(file) = cx.global.values.as_deref().filter(|_| !runs.is_empty()) else { return Ok(()) };
+    let store = cx.store()?;
+    if !names_cluster(cx) {
+        let known = machines_of_file(cx, file);
+        runs.retain(|run| store.get(run).is_some_and(|folder| is_of_file(file, &known, &folder)));
+        return Ok(());
+    }
+
+    let named = identify(cx);
+    runs.retain(|run| {
+        store.get(run).is_some_and(|folder| is_on_named_cluster(cx, named.as_deref(), &folder))
+    });
+    if runs.is_empty() && named.is_none() {
+        return Err(no_run(cx, false));
+    }
+    Ok(())
+}
+
+/// `known` is the result of [`machines_of_file`].
+fn is_of_file(file: &Path, known: &[Machines], folder: &RunDir) -> bool {
+    match folder.header() {
+        Ok(header) if !known.is_empty() => known.contains(&Machines::of(folder, &header)),
+        _ => has_values_file(folder, file),
+    }
+}
+
+fn is_on_named_cluster(cx: &Context, uid: Option<&str>, folder: &RunDir) -> bool {
+    // An unreadable run may be the one that the user means, so its error must be shown.
+    let Ok(header) = folder.header() else { return !has_simulation(folder) };
+    match Machines::of(folder, &header) {
+        Machines::Simulated => false,
+        Machines::Cluster(id) => Some(id.as_str()) == uid,
+        Machines::Hosts(_) => has_given_options(cx, folder, &header),
+    }
+}
+
 fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
     let unclear = |why: &str| {
         let runs = cx.global.complete("kup runs");
@@ -349,25 +387,14 @@ fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
         return Err(unclear("was used for several clusters"));
     }
 
-    let is_candidate = |folder: &RunDir| match (known.first(), folder.header()) {
-        (Some(machines), Ok(header)) => Machines::of(folder, &header) == *machines,
-        _ => has_values_file(folder, file),
-    };
+    let is_candidate = |folder: &RunDir| is_of_file(file, &known, folder);
     let last = store.begun()?.iter().filter_map(|run| store.get(run)).rfind(is_candidate);
     last.ok_or_else(|| unclear("no run was started with it"))
 }
 
 fn last_on_named_cluster(cx: &Context, store: &Store) -> Result<RunDir> {
     let named = identify(cx);
-    let is_candidate = |folder: &RunDir| {
-        // An unreadable run may be the one that the user means, so its error must be shown.
-        let Ok(header) = folder.header() else { return !has_simulation(folder) };
-        match Machines::of(folder, &header) {
-            Machines::Simulated => false,
-            Machines::Cluster(id) => Some(id) == named,
-            Machines::Hosts(_) => has_given_options(cx, folder, &header),
-        }
-    };
+    let is_candidate = |folder: &RunDir| is_on_named_cluster(cx, named.as_deref(), folder);
 
     let Some(last) = store.begun()?.iter().filter_map(|run| store.get(run)).rfind(is_candidate) else {
         return Err(no_run(cx, named.is_some()));
