@@ -139,3 +139,54 @@ fn a_changed_setting_is_never_ignored_silently() {
     let kup = kup.with("v.toml", values("20m").replace("canary_question", "#"));
     kup.run(&resume).exits(3).says("`canary_question` is missing");
 }
+
+#[test]
+fn a_setting_that_needs_a_new_plan_leads_to_a_new_run() {
+    let values = "canary_question = 'Go?'\n";
+    let kup = Kup::new().with("v.toml", values);
+    let run = id(&kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --values v.toml --yes").exits(3));
+    let kup = kup.with("v.toml", format!("{values}window = 'Thu 00:00-12:00 UTC'"));
+    kup.run("resume --yes").exits(3).says("the file applies to the next run");
+
+    let screen = kup.run(&format!("resume {run} --yes --values v.toml")).exits(4).stderr;
+    let commands: Vec<&str> = screen.split('`').filter_map(|part| part.strip_prefix("kup ")).collect();
+    let [abort, start, keep] = commands[..] else { panic!("{screen}") };
+    kup.enter(&format!("{keep} --yes")).exits(3);
+    kup.enter(&format!("{abort} --yes"));
+    assert!(journal(&kup, &run).contains("run_aborted"));
+    kup.enter(&format!("{start} --yes")).exits(0).says("Thu 00:00-12:00");
+}
+
+#[test]
+fn the_commands_of_a_change_request_select_its_cluster() {
+    let (kup, _apis) = two_clusters();
+    let requests = [("--values etc/prod.toml", "prod"), ("", "staging")]
+        .map(|(options, name)| (kup.run(&format!("plan x.kup --markdown {options}")).exits(0).stdout, name));
+    start(&kup, "--values etc/prod.toml");
+    start(&kup, "");
+
+    for (request, name) in requests {
+        assert!(request.contains("    kup pause"), "{request}");
+        for command in request.lines().filter_map(|line| line.strip_prefix("    kup ")) {
+            assert!(command.contains(&format!("--context {name}")), "{command}");
+            if ["status", "pause", "report"].iter().any(|verb| command.starts_with(verb)) {
+                assert_on(&kup, command.trim_end_matches(" > report.html"), name);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_file_filters_the_list_of_runs() {
+    let (kup, _apis) = two_clusters();
+    let kup = kup.with("v.toml", "# no values\n");
+    let staging = start(&kup, "--values v.toml");
+    assert_eq!(kup.run("runs --values etc/prod.toml").exits(0).stdout, "");
+    let prod = start(&kup, "--kubeconfig etc/both --context prod");
+
+    for (file, run) in [("etc/prod.toml", &prod), ("v.toml", &staging)] {
+        let list = kup.run(&format!("runs --values {file}")).exits(0).prints(run).says("hides 1 run");
+        assert_eq!(list.stdout.lines().count(), 1);
+    }
+    kup.run("runs --context staging").exits(0).prints(&prod).prints(&staging).says("does not filter");
+}
