@@ -14,6 +14,7 @@ use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::timetable::Timetable;
 use operations::plan::verdict::{Reason, Verdict};
+use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
 use operations::rehearsal::{Build, Rehearsal, Rehearsals, Runnable, choose, side_by_side};
 use operations::wording::count;
@@ -119,6 +120,9 @@ impl Job<'_> {
         // A check that fails without faults would block all rehearsals.
         let (start, planned) = rehearsals.start(0, Vec::new());
         let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
+        if let Some(summary) = ClusterSummary::of(&planned.session.inventory).if_mixed() {
+            console.result_for_people(&format!("versions: {summary}"));
+        }
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         let Ok(runnable) = Runnable::of(&planned) else {
             let entered = Entered { name: "rehearse", ..Entered::default() };

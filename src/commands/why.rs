@@ -6,7 +6,7 @@ use operations::{Exit, Result, one_line};
 use super::run_and_node::{run_and_node, unknown_node};
 use crate::cli::Cli;
 use crate::report::why::{Cause, Kind};
-use crate::report::{Snapshot, node_lines, warn_of_exceptions, why_line};
+use crate::report::{Snapshot, ending, node_lines, warn_of_exceptions, why_line};
 use crate::run::next_steps::proposal_rows;
 use crate::style::{BOLD, CYAN, RESET, Style};
 use crate::terminal::Console;
@@ -28,6 +28,12 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     }
 
     console.say(&saved.cluster_line());
+    if node.is_none()
+        && let Some(line) = ending::versions(&saved)
+    {
+        console.say(&console.layout().line(&line));
+    }
+
     let mut hints = Vec::new();
     for root in &roots {
         let title = format!("{BOLD}{}{RESET}", one_line(&root.text));

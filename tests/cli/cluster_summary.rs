@@ -39,6 +39,8 @@ fn the_status_of_a_partial_upgrade_leads_to_the_other_nodes() {
     kup.run("upgrade v1.37.4 --sim 1+2@v1.36.8 --only cp1 --yes").exits(0).says(MIXED);
     let first = run_id(&kup);
     kup.run("report").exits(0).prints(MIXED);
+    kup.run("why").exits(0).says(MIXED);
+    kup.run(&format!("rehearse v1.37.4 --seeds 0 --sim run:{first}")).exits(0).prints(MIXED);
 
     let status = kup.run("status").prints(MIXED).prints("next: kup upgrade v1.37.4 ").stdout;
     let next = status.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
