@@ -2,6 +2,7 @@
 
 use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
+use engine::selection::WORKERS;
 use indexmap::{IndexMap, IndexSet};
 use runtime::hinted::Hinted;
 use runtime::port::{Obstacle, WITHOUT_API, advice};
@@ -22,7 +23,10 @@ pub struct InventoryError(Vec<Hinted>);
 impl InventoryError {
     /// Adds a hint that lists the pools.
     pub(super) fn with_pools(mut self, inventory: &Inventory) -> InventoryError {
-        let pools: IndexSet<String> = inventory.nodes.values().flat_map(Node::selectors).collect();
+        let mut pools: IndexSet<String> = inventory.nodes.values().flat_map(Node::selectors).collect();
+        if inventory.nodes.values().any(Node::is_worker) {
+            pools.insert(WORKERS.to_string());
+        }
         if let Some(last) = self.0.last_mut() {
             last.hints.push(format!("these pools are also accepted: {}", Vec::from_iter(pools).join(", ")));
         }

@@ -30,7 +30,7 @@ fn a_pool_selects_its_nodes_unless_a_node_has_its_name() {
     assert_eq!(plan(&kup, "--only workers")["only"], json!(["db", "replica", "web1", "web2"]));
     assert_eq!(plan(&kup, "--without web")["left_out"], json!(["web1", "web2"]));
 
-    kup.run("plan p.kup --sim c.toml --only cache").exits(8).says("control-plane, db, web");
+    kup.run("plan p.kup --sim c.toml --only cache").exits(8).says("control-plane, db, web, workers");
     kup.run("plan p.kup --sim c.toml --without control-plane").exits(8).says("`--only workers`");
 }
 
