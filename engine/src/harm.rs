@@ -147,7 +147,7 @@ impl Harm {
             }
             Event::ApplicationsNoted(noted) => {
                 for (name, history) in &noted.history {
-                    if history.unrelated == Some(Cause::ApiOutage) && history.crashes.is_empty() {
+                    if history.unrelated == Some(Cause::ApiOutage) && !history.has_crashed() {
                         self.restarted_at.insert(name.clone(), at);
                     }
                     self.history.insert(name.clone(), history.clone());
@@ -212,7 +212,7 @@ impl Harm {
         let mut all = IndexMap::new();
         for (name, history) in &self.history {
             let Some(cause) = history.unrelated else { continue };
-            if cause != Cause::ApiOutage || (self.missing(name).is_none() && history.crashes.is_empty()) {
+            if cause != Cause::ApiOutage || (self.missing(name).is_none() && !history.has_crashed()) {
                 all.insert(name.as_str(), cause);
             }
         }

@@ -32,6 +32,13 @@ pub struct History {
     pub unrelated: Option<Cause>,
 }
 
+impl History {
+    /// Returns whether a pod has crashed outside an API outage.
+    pub(crate) fn has_crashed(&self) -> bool {
+        self.crashes.values().any(|crashes| crashes.count > 0)
+    }
+}
+
 /// The crashes of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -40,7 +47,7 @@ pub struct Crashes {
     pub node: String,
     /// Whether kup had changed this node.
     pub on_changed_node: bool,
-    /// How often it has crashed in a row.
+    /// How often it has crashed in a row. Exits during an API outage do not count.
     pub count: u32,
     /// When it last crashed, in seconds since the Unix epoch.
     pub at: i64,

@@ -181,11 +181,9 @@ async fn an_upgrade_does_not_wait_for_a_pod_that_was_already_crashing() {
 
 #[tokio::test(start_paused = true)]
 async fn an_operator_may_restart_in_the_api_outage_but_not_keep_crashing_after_it() {
-    // Without the soak, the drains can replace each pod before its next crash.
-    const SOAKED: Given = &[TARGET[0], ("soak", "1m")];
     for is_broken in [false, true] {
         let mut trial =
-            Trial::of(UPGRADE, &shape(2, &[r#"name = "operator", replicas = 1"#]), SOAKED, |_| ()).await;
+            Trial::of(UPGRADE, &shape(2, &[r#"name = "operator", replicas = 1"#]), TARGET, |_| ()).await;
         trial.run.measures = true;
         let first = trial.world(|world| pods(world, "operator"))[0]["metadata"]["uid"].clone();
         let mut was_down = false;

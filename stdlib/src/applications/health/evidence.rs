@@ -11,7 +11,7 @@ use crate::applications::{State, Watch};
 use crate::verb::*;
 
 /// The bounds of the time that a pod must stay up after a crash.
-const SHORTEST_HOLD: Duration = Duration::from_secs(60);
+pub(super) const SHORTEST_HOLD: Duration = Duration::from_secs(60);
 pub(super) const LONGEST_HOLD: Duration = Duration::from_secs(5 * 60);
 
 /// Returns how long a pod must stay up after a crash: long enough to see the same crash again, if that is possible.
@@ -188,7 +188,7 @@ impl State {
 
             // If the pod is gone, another one on a changed node must show that the workload can run there.
             let mut witnesses = Vec::from_iter(self.pods.of(index).filter(|pod| &*pod.name == name));
-            if witnesses.is_empty() && history.flapping.is_empty() {
+            if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() {
                 let is_changed =
                     |pod: &&Pod| self.pods.node_of(pod).is_some_and(|node| self.is_changed(node));
                 witnesses.extend(self.pods.of(index).filter(is_changed));

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::applications::Noted;
 use engine::plan::{Step, service};
-use engine::workload_history::{Cause, History};
+use engine::workload_history::{Cause, Crashes, History};
 
 use super::crashes::Unresolved;
+use super::evidence::SHORTEST_HOLD;
 use crate::api::Exit;
 use crate::applications::controller::parts;
 use crate::applications::pods::{Pod, Role, WorkloadId};
@@ -158,6 +159,10 @@ impl State {
         }
         if self.outage.explains(exit, now) {
             history.unrelated.get_or_insert(Cause::ApiOutage);
+            // After a short life, this can also be a crash loop. The exit does not count, but the pod must stay up.
+            if (1..=SHORTEST_HOLD.as_secs()).contains(&exit.uptime) {
+                note_exit(history, pod, exit, node);
+            }
             return false;
         }
 
@@ -167,6 +172,13 @@ impl State {
 
 /// Returns how often the pod has crashed in a row.
 fn add_crash(history: &mut History, pod: &Pod, exit: &Exit, node: &str, is_changed: bool) -> u32 {
+    let crashes = note_exit(history, pod, exit, node);
+    crashes.on_changed_node |= is_changed;
+    crashes.count += 1;
+    crashes.count
+}
+
+fn note_exit<'h>(history: &'h mut History, pod: &Pod, exit: &Exit, node: &str) -> &'h mut Crashes {
     let crashes = history.crashes.entry(pod.name.to_string()).or_default();
     // A StatefulSet reuses the name for a new pod.
     if crashes.node != node || exit.uptime > LONGEST_LOOP / 2 {
@@ -174,12 +186,10 @@ fn add_crash(history: &mut History, pod: &Pod, exit: &Exit, node: &str, is_chang
     }
 
     crashes.node = node.to_string();
-    crashes.on_changed_node |= is_changed;
-    crashes.count += 1;
     crashes.at = exit.at;
     crashes.uptime = exit.uptime;
     crashes.exit.clone_from(&exit.text);
-    crashes.count
+    crashes
 }
 
 impl Watch {
