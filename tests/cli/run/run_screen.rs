@@ -72,7 +72,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
         cordoned by this run: w2
         to simulate the repair, run `kup runs repair w2`
         All workloads are fully available. The API was down for TIME in total (longest
-        outage: 20s). All times are simulated. See `kup logs w2` for the full output.
+        outage: 16s). All times are simulated. See `kup logs w2` for the full output.
 
           after repairing w2   kup resume
           continue without w2  kup resume --without w2
