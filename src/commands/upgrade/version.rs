@@ -81,10 +81,13 @@ pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result
         None => format!("missing value for `{TARGET}`, the version to upgrade to"),
     };
 
-    // The plan reports a misspelled parameter, and a cluster that cannot be read.
+    // The plan reports other mistakes, which a proposed command would repeat, and a cluster that cannot be read.
     for (name, value) in &given {
-        let is_unknown = request.program.params.iter().all(|param| param.name != *name);
-        if is_unknown && (value.origin == Origin::Set || dsl::nearest(name, [TARGET]).is_some()) {
+        let is_mistake = match request.program.params.iter().find(|param| param.name == *name) {
+            Some(other) => name != TARGET && value.value(&other.ty).is_err(),
+            None => value.origin == Origin::Set || dsl::nearest(name, [TARGET]).is_some(),
+        };
+        if is_mistake {
             return Ok(());
         }
     }
