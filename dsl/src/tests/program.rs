@@ -143,7 +143,7 @@ fn defaults_are_converted_to_the_type_of_their_parameter() {
     debug(
         &params[first..],
         expect![[
-            r#"[Number(2), Batch(Batch([Count(1), Count(5), Share(2000)])), Path("./x"), Version(Version { major: 1, minor: 34, patch: 2, pre: "", vendor: "" }), Minor(Minor { major: 1, minor: 34 }), Batch(Batch([Count(2)])), Text("./x"), List([])]"#
+            r#"[Number(2), Batch(Batch([Count(1), Count(5), Share(2000)])), Path("./x"), Version(Version { major: 1, minor: 34, patch: 2, pre: "", vendor: "" }), Minor(Minor { major: 1, minor: 34 }), Batch(Batch([Count(2)])), Text("./x"), List([]), None, None, List([]), None]"#
         ]],
     );
 }
