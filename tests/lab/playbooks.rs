@@ -7,10 +7,11 @@ use std::path::PathBuf;
 use crate::support::Lab;
 
 /// Upgrades only the control planes. The workers are upgraded later by another playbook.
-const PLANES: &str = r#"use std/preflight, std/kubeadm
+const PLANES: &str = r#"use std/preflight, std/etcd, std/kubeadm
 playbook "The control planes alone"
 param target: version
 stage preflight { check upgrade to=target }
+stage backup { etcd snapshot into=snapshots }
 stage control_plane { upgrade control planes to=target }
 "#;
 
@@ -101,7 +102,7 @@ fn the_other_playbooks_succeed_on_a_real_cluster() {
     assert_ne!(runner.lab.on("w1", boot), before[0], "w1 needed a reboot");
     assert_eq!(runner.lab.on("w2", boot), before[1], "w2 needed no reboot");
 
-    runner.run("run HERE/planes.kup --yes --set target=v1.34.4", 0);
+    runner.run("run HERE/planes.kup --yes --set target=v1.34.4 --set snapshots=HERE/snapshots", 0);
     runner.run("run std/workers-only --yes", 0);
     let versions = ["get", "nodes", "-o", "jsonpath={.items[*].status.nodeInfo.kubeletVersion}"];
     assert_eq!(runner.lab.kubectl(&versions), ["v1.34.4"; 5].join(" "));
