@@ -106,7 +106,11 @@ def start_builds(api: Api) -> None:
 
 def check_first_plan(ran: subprocess.CompletedProcess[str]) -> None:
     text = ran.stdout + ran.stderr
-    points = re.findall(r"^(?:  - (?!blocked by)|blocked: |warning: |risk: |fails now: ).*", text, re.MULTILINE)
+    # The plan also lists its steps with dashes.
+    verdict = "\n".join(section for section in ran.stdout.split("\n\n") if section.startswith("verdict: "))
+    expect(verdict, f"the plan has no verdict:\n{text}")
+    points = re.findall(r"^  - (?!blocked by).*", f"{verdict}\n{ran.stderr}", re.MULTILINE)
+    points += re.findall(r"^(?:blocked|warning|risk|fails now): .*", text, re.MULTILINE)
     print(f"the first plan has {len(points)} points:", *points, sep="\n")
     expect(0 < len(points) <= 10, f"the first plan has {len(points)} points:\n{text}")
     expect("will pause" not in text, f"the plan predicts a pause:\n{text}")
