@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use crate::support::Lab;
 
-/// Returns the number of pairs to run. The test takes minutes, so it only runs if the variable is set:
-/// `KUP_PAIRS=100 cargo test --test lab -- two_runs --nocapture`.
-fn pairs() -> Option<u32> {
-    std::env::var("KUP_PAIRS").ok()?.parse().ok()
+/// Returns the number of pairs to run, which `KUP_PAIRS` can change.
+fn pairs() -> u32 {
+    std::env::var("KUP_PAIRS").map_or(20, |pairs| pairs.parse().expect("a number"))
 }
 
 /// A playbook that changes nothing, but logs when it starts and ends.
@@ -46,7 +45,7 @@ fn said(output: &Output) -> String {
 
 #[test]
 fn of_two_runs_at_the_same_time_only_one_works() {
-    let Some(pairs) = pairs() else { return eprintln!("skipped: KUP_PAIRS is not set") };
+    let pairs = pairs();
     let lab = Lab::up("cp1", "w1");
     let here = lab.folder.path().display().to_string();
     let log = lab.folder.path().join("log");

@@ -1,5 +1,4 @@
-//! Runs the other playbooks on a real cluster, one after the other in the same lab:
-//! `KUP_PLAYBOOKS=1 cargo test --test lab playbooks:: -- --nocapture`.
+//! Runs the other playbooks on a real cluster, one after the other in the same lab.
 
 use std::fs;
 use std::path::PathBuf;
@@ -58,10 +57,8 @@ impl Runner {
 }
 
 #[test]
+#[ignore = "takes an hour"]
 fn the_other_playbooks_succeed_on_a_real_cluster() {
-    if std::env::var_os("KUP_PLAYBOOKS").is_none() {
-        return eprintln!("skipped: KUP_PLAYBOOKS is not set");
-    }
     let runner = Runner { lab: Lab::up("cp1 cp2 cp3", "w1 w2") };
     fs::write(runner.lab.folder.path().join("planes.kup"), PLANES).expect("a playbook");
 

@@ -1,7 +1,7 @@
 //! The way back after a minor upgrade, on a real cluster: the new control plane behaves like the old version, and is rolled
 //! back. No object may change, and no request to the Service may fail. Then the upgrade is done again and finished.
 //!
-//! `KUP_KILLS=90-200 cargo test --test lab each_record -- --nocapture` also kills kup after each of these records.
+//! `KUP_KILLS=90-200 cargo test --test lab each_record -- --ignored` also kills kup after each of these records.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -142,8 +142,9 @@ fn a_new_control_plane_goes_back_without_a_trace_and_the_next_one_finishes() {
 /// Kills kup after each record of a range: first during the upgrade, and if the range is longer, also during the
 /// rollback. The cluster must be as before.
 #[test]
+#[ignore = "needs a range of journal records in KUP_KILLS"]
 fn an_upgrade_that_is_killed_after_each_record_goes_back() {
-    let Ok(range) = std::env::var("KUP_KILLS") else { return eprintln!("skipped: KUP_KILLS is not set") };
+    let range = std::env::var("KUP_KILLS").expect("set KUP_KILLS to a range such as `90-200`");
     let numbers: Vec<usize> = range.split('-').flat_map(str::parse).collect();
     let [mut next, last] = numbers[..] else { panic!("KUP_KILLS is `{range}`, and not like `90-200`") };
     // One node of each kind is enough, because kup continues one step after another.
