@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # by-hand-and-kup.sh OLD NEW: upgrades two new clusters by hand and two with kup's defaults, and prints the ratio of the
-# total times. Fails if kup takes more than 1.05 times as long. Takes an hour, and needs an otherwise idle machine.
+# total times. Fails if kup takes more than 0.9 times as long. Takes an hour, and needs an otherwise idle machine.
 set -euo pipefail
 [ $# = 2 ] || { echo "usage: by-hand-and-kup.sh OLD NEW" >&2; exit 2; }
 matrix=$(dirname "$0")/matrix
@@ -15,4 +15,4 @@ ratio=$(tail -n 4 "$matrix/results.jsonl" | jq --slurp '
   def total(row): map(select(.row == row) | .seconds) | add;
   total("hop") / total("by-hand")')
 echo "kup took $ratio times as long"
-jq --exit-status '. <= 1.05' <<< "$ratio" > /dev/null
+jq --exit-status '. <= 0.9' <<< "$ratio" > /dev/null

@@ -76,7 +76,7 @@ def downtime(runs: list[dict]) -> str:
     if not all("api_down_seconds" in run for run in runs):
         return "not measured"
     seconds = statistics.mean(run["api_down_seconds"] for run in runs)
-    return f"{seconds:.1f} s" if seconds < 10 else f"{seconds:.0f} s"
+    return f"{seconds:.1f} s" if 0 < seconds < 10 else f"{seconds:.0f} s"
 
 
 def counted(number: int, noun: str) -> str:
