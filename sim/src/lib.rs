@@ -52,3 +52,4 @@ pub use shape::{
     PodCount, Pool, Provider, Release, Shape, ShapeError, System, VirtualAddress, Workload, WorkloadKind,
 };
 pub use world::Fault;
+pub use world::layout::is_simulated_address;

@@ -96,6 +96,7 @@ struct Judge<'p> {
     assumptions: Assumptions,
     /// Whether the laws of the plan have left something to the rehearsal.
     has_own_lines: bool,
+    is_for_real_cluster: bool,
     passes: usize,
     notes: Vec<String>,
     violations: Vec<Violation>,
@@ -136,6 +137,7 @@ fn rehearse(
         leftovers: IndexSet::new(),
         unjudged: IndexMap::new(),
         commands: CommandsByStep::default(),
+        is_for_real_cluster: given.is_none(),
     };
 
     let Pass { plan, commands, .. } = judge.rehearse_all_ways()?;
@@ -191,7 +193,10 @@ impl Judge<'_> {
 
     /// Rehearses a run, and then its rollback. Returns the run.
     fn rehearse_way(&mut self, choice: Option<&Choice>) -> Result<Pass, String> {
-        let pass = self.run_to_end(Way { choice, rolls_back: false })?;
+        let mut pass = self.run_to_end(Way { choice, rolls_back: false })?;
+        if self.is_for_real_cluster {
+            pass.hide_simulated_addresses();
+        }
 
         self.commands.add(self.real, &pass);
         self.unknown_programs.extend(pass.unknown_programs.iter().cloned());

@@ -5,6 +5,11 @@ use crate::shape::{Components, Shape};
 /// The port of an API server, unless its configuration names another one.
 pub(crate) const API_PORT: u16 = 6443;
 
+/// Returns whether a word is an IP address in the network of the simulated nodes.
+pub fn is_simulated_address(word: &str) -> bool {
+    (word.starts_with("10.77.") || word.starts_with("fd00:77::")) && word.parse::<std::net::IpAddr>().is_ok()
+}
+
 /// The options of `kubeadm init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
