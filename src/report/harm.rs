@@ -415,19 +415,18 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
 fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut good = Vec::new();
-    let mut has_gaps = harm.gaps > 0;
+    let mut has_gaps = false;
     for (name, outages) in harm.outages().filter(|(_, outages)| outages.measured > 0) {
         let name = if name == API { "The API".to_string() } else { one_line(name) };
+        let is_partial = harm.gaps > 0 || outages.not_measured >= SHORTEST_GAP;
+        let total = format!("{}{}", if is_partial { "at least " } else { "" }, took(outages.failed));
         match outages.longest {
             // There were several outages.
-            Some((_, longest)) if longest < outages.failed => sentences.push(format!(
-                "{name} was down for {} in total (longest outage: {}).",
-                took(outages.failed),
-                took(longest)
-            )),
-            Some(_) => sentences.push(format!("{name} was down for {}.", took(outages.failed))),
+            Some((_, longest)) if longest < outages.failed => sentences
+                .push(format!("{name} was down for {total} in total (longest outage: {}).", took(longest))),
+            Some(_) => sentences.push(format!("{name} was down for {total}.")),
             None => {
-                has_gaps |= outages.not_measured >= SHORTEST_GAP;
+                has_gaps |= is_partial;
                 good.push(name);
             }
         }
@@ -473,4 +472,22 @@ pub(crate) fn harm_now(harm: &Harm) -> Option<String> {
         [one] => format!("{RED}{} is down{RESET}", without_kind(one)),
         _ => format!("{RED}{} outages{RESET}", down.len()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::harm::Period;
+
+    use super::*;
+
+    #[test]
+    fn downtime_is_a_lower_bound_if_kup_was_not_always_running() {
+        let mut harm = Harm::default();
+        harm.periods
+            .insert(API.to_string(), vec![Period { state: Reading::Failed, from: 0, to: Some(20_000) }]);
+        assert_eq!(address_sentences(&harm, true), ["The API was down for 20s."]);
+
+        harm.gaps = 1;
+        assert_eq!(address_sentences(&harm, true), ["The API was down for at least 20s."]);
+    }
 }
