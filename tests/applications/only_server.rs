@@ -76,7 +76,7 @@ async fn a_crashing_scheduler_pauses_the_run_before_the_drain() {
     for (reason, patience) in [("OOMKilled", "1m15s"), ("Error", "6m")] {
         let trial = with_crashing_scheduler(500, reason).await;
         trial.expect(trial.begin().await, Outcome::Paused);
-        trial.status_has(&["kube-scheduler-cp1", "CrashLoopBackOff", patience]);
+        trial.status_has(&["the new kube-scheduler", "kube-scheduler-cp1", "CrashLoopBackOff", patience]);
         assert!(!trial.world(|world| is_cordoned(world, "cp1")));
 
         tokio::time::sleep(Duration::from_secs(500)).await;

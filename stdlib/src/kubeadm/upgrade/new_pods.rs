@@ -59,8 +59,8 @@ pub(super) async fn poll(cx: &Context, host: &Host, handle: &Value, result: Valu
 
     // The executor ends the wait early if this verdict says that a restart cannot help.
     let component = api::component(crashed).unwrap_or_default();
-    let mut reason =
-        blame::unready(cx, crashed).await.unwrap_or_default().advising(hint(host, component).into());
+    let cause = blame::unready(cx, crashed).await.unwrap_or_default().advising(hint(host, component).into());
+    let mut reason = Reason::from(format!("waiting for the new {component}")).because(cause);
     if now < since + LONGEST {
         return wait(reason);
     }
@@ -78,8 +78,9 @@ fn is_of_kubeadm(pod: &Pod) -> bool {
 /// kubeadm cannot repair the manifest, because its preflight Job needs a working control plane.
 fn hint(host: &Host, component: &str) -> String {
     format!(
-        "check `kubectl -n kube-system logs {component}-{node}`. Before you resume, fix {MANIFESTS}/{component}.yaml on {node}, \
-         and the same setting in the ClusterConfiguration or your patches. The previous manifest is under /etc/kubernetes/tmp",
+        "check `kubectl -n kube-system logs {component}-{node}`, and fix the cause before you resume. If it is a flag, correct it in \
+         {MANIFESTS}/{component}.yaml on {node}, and also in the ClusterConfiguration or your patches. The previous manifest is \
+         under /etc/kubernetes/tmp",
         node = host.name
     )
 }
