@@ -180,6 +180,39 @@ async fn an_upgrade_does_not_wait_for_a_pod_that_was_already_crashing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_old_crash_loop_causes_warnings_only_for_its_other_events() {
+    let trial = Trial::of(UPGRADE, &shape(1, &[r#"name = "leaky", replicas = 1"#]), TARGET, |_| ()).await;
+    crash_loop(&trial, "leaky", |_, _| true);
+    tokio::time::sleep(Duration::from_secs(63)).await;
+    let first = trial.world(|world| pods(world, "leaky"))[0]["metadata"]["name"].clone();
+    trial.follow(move |world| {
+        for pod in pods(world, "leaky") {
+            let name = &pod["metadata"]["name"];
+            if *name == first || pod["status"]["containerStatuses"][0]["ready"] != true {
+                continue;
+            }
+
+            set_running(world, &pod, false);
+            for reason in ["BackOff", "FailedMount"] {
+                let event = json!({
+                    "apiVersion": "v1", "kind": "Event", "type": "Warning", "reason": reason, "firstTimestamp": stamp(world, 0),
+                    "metadata": { "namespace": "shop", "name": reason },
+                    "involvedObject": { "kind": "Pod", "namespace": "shop", "name": name },
+                });
+                world.store.create(event);
+            }
+        }
+    });
+
+    trial.expect(trial.begin().await, Outcome::Done);
+    let journal = trial.journal();
+    assert_eq!(
+        ["new BackOff event", "new FailedMount event"].map(|text| journal.contains(text)),
+        [false, true]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_operator_may_restart_in_the_api_outage_but_not_keep_crashing_after_it() {
     for is_broken in [false, true] {
         let mut trial =

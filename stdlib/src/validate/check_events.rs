@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::api::{Api, ListParams};
 
+use crate::applications::Watch;
 use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
 use crate::verb::*;
@@ -73,6 +74,13 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     if let Err(failure) = listed.await {
         findings.warn(nameless(failure.message).with_hint(LOOK));
     }
+
+    // A drain gives an old crash loop a new pod, and so a new event.
+    let old = Watch::of(cx).map(|watch| watch.old_crash_loops()).unwrap_or_default();
+    new.retain(|event| {
+        event.reason.as_deref() != Some("BackOff")
+            || !suspect_pod(event).is_some_and(|pod| old.contains(&pod))
+    });
 
     let recovered = recovered_pods(cx, &new).await;
     let mut solved = IndexSet::new();

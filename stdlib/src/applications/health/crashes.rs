@@ -133,6 +133,20 @@ impl State {
 }
 
 impl Watch {
+    /// Returns the namespaces and names of the crashing pods of each workload that had at least as many before the run.
+    pub(crate) fn old_crash_loops(&self) -> BTreeSet<(String, String)> {
+        let state = self.state();
+        let mut found = BTreeSet::new();
+        for (name, workload) in &state.pods.workloads {
+            let pods = state.pods.id_of(name).into_iter().flat_map(|index| state.pods.of(index));
+            let crashed = Vec::from_iter(pods.filter(|pod| pod.exit.is_some() && pod.can_run()));
+            if crashed.len() <= workload.history.flapping.len() {
+                found.extend(crashed.iter().map(|pod| (parts(name).0.to_string(), pod.name.to_string())));
+            }
+        }
+        found
+    }
+
     /// Fails if a workload that was stable before the run keeps crashing.
     pub(crate) async fn refuse_crashes(&self) -> Result<()> {
         self.refuse_crashes_beside("").await
