@@ -41,7 +41,7 @@ pub fn verb_for_person(cx: &Context, saved: &RunRecord, verb: &str) -> String {
     if saved.is_last(cx) { saved.options.complete(&format!("kup {verb}")) } else { saved.command(verb) }
 }
 
-/// Returns the command that continues a run with the findings of its failed checks accepted, if that lets it go on.
+/// Returns the command that continues a run with the findings of its failed checks accepted, if that unblocks it.
 pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
     let plan = saved.plan();
     let state = saved.state();

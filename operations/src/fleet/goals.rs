@@ -26,7 +26,7 @@ use crate::{Context, Error, Exit, Result};
 /// How long a cluster can take to list its nodes.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What kup does with a cluster of a fleet that has a `target`.
+/// The next action for a cluster of a fleet that has a `target`.
 #[derive(Clone, Debug)]
 pub(super) struct Goal {
     /// The version of its run.
@@ -60,7 +60,7 @@ pub struct Drift {
     pub mixed: Option<String>,
 }
 
-/// What a cluster says about itself.
+/// The state that a cluster reports.
 struct Seen {
     /// The oldest version of its API servers and kubelets.
     version: Version,

@@ -104,7 +104,7 @@ pub struct Cluster {
     pub(super) window: Option<WindowText>,
     /// Its own extensions. They come after those of the fleet.
     pub(super) with: Vec<PathBuf>,
-    /// What kup does with it, if the fleet has a `target`.
+    /// Its next action, if the fleet has a `target`.
     pub(super) goal: Option<Goal>,
     /// How it differs from the `target`.
     pub(super) drift: Option<Drift>,
