@@ -142,7 +142,7 @@ impl HarmLine {
         }
     }
 
-    /// Returns a name and a sentence for each address and workload, and for what was not measured. What is missing now comes first.
+    /// Returns a name and a sentence for each address and workload, and for what was not measured. Current shortages come first.
     pub(super) fn rows(&self) -> Vec<(String, String)> {
         let (missing, recovered): (Vec<_>, Vec<_>) =
             self.workloads.iter().partition(|line| line.now.is_some());
@@ -305,7 +305,7 @@ pub(super) fn without_kind(workload: &str) -> String {
     }
 }
 
-/// Sums up the harm in a few sentences, however many workloads there are. What is missing now comes first. Of a run that is over,
+/// Sums up the harm in a few sentences, however many workloads there are. Current shortages come first. Of a run that is over,
 /// a reader wants to know how it went, and of any other one how things are. `past` says when the measurements ended.
 pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>) -> Vec<String> {
     let harm = &run.harm;

@@ -138,7 +138,7 @@ fn begin_soak(fleet: &Fleet, cluster: &mut Cluster) -> Option<Line> {
     Some(Line::Process(process))
 }
 
-/// What the clusters of a wave have in common.
+/// The properties that the clusters of a wave share.
 struct WaveGoal<'f> {
     cx: &'f Context,
     fleet: &'f Fleet,
