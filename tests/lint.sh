@@ -18,4 +18,7 @@ changed=$(comm -23 <(libraries --package kup --edges normal,build) <(libraries -
 [ -z "$changed" ] || { echo "error: the tests add features to these libraries; add them in Cargo.toml too: $changed" >&2; exit 1; }
 
 # Unlike `--release`, the default profile is incremental. A separate directory lets a build run at the same time.
-cargo clippy --target-dir "${CARGO_TARGET_DIR:-target}/lint" --workspace --all-targets --locked --quiet -- -D warnings
+clippy() { cargo clippy --target-dir "${CARGO_TARGET_DIR:-target}/lint" --workspace --locked --quiet "$@" -- -D warnings; }
+clippy --all-targets
+# `--all-targets` omits the tests that need a cluster.
+clippy --test lab --test testbed
