@@ -109,6 +109,8 @@ impl Rescue {
         let without = if has(DeadWorker) { "--without lost1" } else { "" };
         for (problem, option, node, line) in [
             (DeadWorker, "", "lost1", "poweroff"),
+            // Until Kubernetes has replaced its pods, a blocked drain is not certain, and kup only warns.
+            (DeadWorker, without, "cp1", "sleep 6m"),
             (DeadServer, without, "cp3", "poweroff"),
             (StaleMember, without, "cp3", "kubectl delete node cp3; poweroff"),
             (ExpiredCertificates, "--no-cluster", "cp1", "sleep 1h"),

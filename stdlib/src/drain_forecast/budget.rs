@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::problem::{Advice, Reason, Remedy};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::ids::{AppId, BudgetId, PodId};
@@ -12,6 +13,7 @@ use super::stranded::Stranded;
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
+use crate::verb::count;
 use crate::{api, health};
 
 /// The annotation of a budget with the number of times that its pods had to be counted again.
@@ -176,6 +178,14 @@ impl BudgetState {
         (self.pods, self.needed)
     }
 
+    /// Returns how many of its pods can be Ready at the same time.
+    pub(super) fn most_ready(&self) -> i32 {
+        // With an absolute `minAvailable`, the disruption controller expects every selected pod, even a terminating one.
+        let is_absolute = matches!(self.spec.min_available, Some(IntOrString::Int(_)));
+        let surplus = if is_absolute { self.stranded.terminating } else { 0 };
+        self.pods.max(self.expected - surplus)
+    }
+
     /// Returns why it keeps pods on their node for some time.
     pub(super) fn delay(&self) -> String {
         match self.operator {
@@ -200,11 +210,13 @@ impl BudgetState {
                 });
                 return format!("PDB {self} {why}{}", lacks.unwrap_or_default());
             }
-            (None, Some(why), _) => (format!("{needed} pods"), Reason::from(why)),
+            (None, Some(why), _) => (count(needed, "pod"), Reason::from(why)),
             (None, None, Some(why)) if healthy == needed => {
                 (format!("all its {needed} healthy pods"), why.clone())
             }
-            (None, None, Some(why)) => (format!("{needed} healthy pods and has {healthy}"), why.clone()),
+            (None, None, Some(why)) => {
+                (format!("{} and has {healthy}", count(needed, "healthy pod")), why.clone())
+            }
             (None, None, None) => return self.delay(),
         };
 

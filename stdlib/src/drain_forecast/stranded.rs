@@ -15,6 +15,8 @@ pub(super) struct Stranded {
     held: Option<(String, Absence)>,
     /// A node that is down, and whose pod has a replacement. It only matters while a pod is unschedulable.
     replaced: Option<(String, Absence)>,
+    /// The number of replaced pods. They stay Terminating while their node is down.
+    pub(super) terminating: i32,
     has_unschedulable: bool,
     /// The number of stateful pods on lost nodes. Kubernetes does not replace them.
     pub(super) lost: usize,
@@ -29,6 +31,7 @@ impl Stranded {
             let is_replaced = pod.metadata.deletion_timestamp.is_some() && !is_stateful;
             let known = if is_replaced { &mut self.replaced } else { &mut self.held };
             *known = Some((node.to_string(), absence));
+            self.terminating += i32::from(is_replaced);
             self.lost += usize::from(is_stateful && absence == Absence::Lost);
         } else if health::pod::unschedulable(pod).is_some() {
             self.has_unschedulable = true;

@@ -30,8 +30,8 @@ impl Timeline {
         });
 
         let down = down.len().max(budget.stranded.lost);
-        let (count, needed) = budget.size();
-        let at_best = count.max(budget.expected) - down as i32;
+        let (_, needed) = budget.size();
+        let at_best = budget.most_ready() - down as i32;
         let keeps_ready_pod = kept.iter().any(|pod| pods[*pod].is_ready);
         down > 0 && at_best - i32::from(keeps_ready_pod) < needed
     }
