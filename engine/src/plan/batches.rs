@@ -7,13 +7,17 @@ use dsl::value::BatchSize;
 
 use crate::inventory::{Inventory, Node};
 
-/// Returns the number of workers in each pool of the cluster.
-pub(super) fn pool_sizes(inventory: &Inventory) -> HashMap<String, usize> {
+/// Counts the workers among some nodes by pool.
+pub(super) fn pool_sizes<'n>(nodes: impl Iterator<Item = &'n Node>) -> HashMap<String, usize> {
     let mut sizes = HashMap::new();
-    for node in inventory.nodes.values().filter(|node| node.is_worker()) {
+    for node in nodes.filter(|node| node.is_worker()) {
         *sizes.entry(node.batch_pool()).or_default() += 1;
     }
     sizes
+}
+
+pub(super) fn takes_pods(node: &Node) -> bool {
+    node.is_worker() && node.ready && !node.unschedulable
 }
 
 /// Returns how many nodes of a pool may be out of service whatever its batch is. One stays for its pods.
@@ -46,7 +50,7 @@ pub fn batches<'n>(
     let batch = if batch.is_empty() { &[BatchSize::Count(1)] } else { batch };
     let total = workers.len();
     let sizes: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
-    let pools = pool_sizes(inventory);
+    let pools = pool_sizes(inventory.nodes.values());
 
     let mut all = Vec::new();
     while !workers.is_empty() {

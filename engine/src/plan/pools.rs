@@ -16,7 +16,7 @@ pub struct Pools {
     pub all: Vec<Pool>,
     /// The lanes that `order by` puts after all earlier ones. Between two of them, a lane can pass others that have to wait.
     pub barriers: Vec<ScopeId>,
-    /// Further limits, which follow from attachments. A lane can be in several groups.
+    /// Further limits, from attachments and from nodes that are already out of service. A lane can be in several groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Group>,
     /// Whether the lanes have different windows, and pass those whose window is closed. Only the run then knows their order.

@@ -74,6 +74,32 @@ fn a_dead_worker_is_removed_instead_of_relaxing_its_pdb() {
 }
 
 #[test]
+fn a_terminating_pod_on_a_dead_worker_is_no_spare_replica() {
+    for limit in ["min_available = 1", "max_unavailable = 1"] {
+        let web =
+            format!("workload = [{{ name = 'web', replicas = 2 }}]\nbudget = [{{ name = 'web', {limit} }}]");
+        let cluster = Cluster::broken(1, 3, &web, "w1", "poweroff");
+        cluster.enter("kubectl cordon w3; sleep 10m", " --without w1");
+        let refused =
+            cluster.run("upgrade v1.34.2 --yes --without w1").exits(4).says("PDB default/web needs 1 pod ");
+
+        cluster.enter(&printed(&refused, "kubectl uncordon w3"), " --without w1");
+        cluster.run("upgrade v1.34.2 --yes --without w1").exits(0);
+    }
+}
+
+#[test]
+fn a_cordoned_worker_limits_only_a_batch_that_would_take_all_others() {
+    let playbook = "playbook \"p\"\nstage s { each node in workers batch=2 {\ndrain\nuncordon\n} }\n";
+    for (workers, is_limited) in [(3, true), (4, false)] {
+        let cluster = Cluster::broken(1, workers, NO_WORKLOADS, "cp1", "kubectl cordon w3");
+        std::fs::write(cluster.kup.path("p.kup"), playbook).unwrap();
+        let plan = cluster.run("plan p.kup --steps").exits(0).stdout;
+        assert_eq!(plan.contains(": one at a time"), is_limited, "{plan}");
+    }
+}
+
+#[test]
 fn a_replica_without_a_node_keeps_its_pdb() {
     let cluster = Cluster::broken(1, 3, DATABASE, "w1", "kubectl delete node w1; poweroff");
     let plan = cluster.run("plan v1.34.2").says("is already Pending, so add a node");

@@ -50,6 +50,7 @@ use self::expand::Place;
 use self::missing_facts::none_in_text;
 use self::node_tests::Untested;
 use self::policies::Policies;
+use super::batches::{pool_sizes, takes_pods};
 use super::{Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work};
 use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
@@ -588,6 +589,8 @@ struct Cluster<'p> {
     inventory: &'p Inventory,
     /// The number of workers in each pool.
     pool_sizes: HashMap<String, usize>,
+    /// The same without the workers that are cordoned or NotReady.
+    in_service: HashMap<String, usize>,
     sets: [(Set, Value); 4],
     /// The facts that a verb of the program can change.
     changing: HashSet<&'p str>,
@@ -606,7 +609,8 @@ impl<'p> Cluster<'p> {
             has_read_host_facts: Cell::default(),
             has_read_selected_state: Cell::default(),
             inventory,
-            pool_sizes: super::batches::pool_sizes(inventory),
+            pool_sizes: pool_sizes(inventory.nodes.values()),
+            in_service: pool_sizes(inventory.nodes.values().filter(|node| takes_pods(node))),
             sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
                 .map(|set| (set, Value::Nodes(inventory.set(set)))),
         }

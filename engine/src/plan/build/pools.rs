@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use super::Draft;
 use super::policies::Policies;
-use crate::plan::batches::{batch_of_pool, most_of_pool};
+use crate::plan::batches::{batch_of_pool, most_of_pool, takes_pods};
 use crate::plan::{Gate, Group, Lanes, Pool, ScopeId, ScopeKind};
 
 /// The lanes of an `each` to which attachments give their own pace.
@@ -70,6 +70,10 @@ impl<'p> Draft<'p> {
             }
         }
 
+        if !policies.allow(Law::Budget) {
+            groups.extend(self.reduced_pools(&each));
+        }
+
         // An attachment to the canary that matches only some lanes gets its own canary: one of them goes first.
         for (attachment, lanes) in
             own.canaries.into_iter().filter(|(_, lanes)| lanes.len() < each.lanes.len())
@@ -96,6 +100,30 @@ impl<'p> Draft<'p> {
             Pool { name, lanes, batches }
         };
         Some(by_name.into_iter().map(pool).collect())
+    }
+
+    /// Returns a limit for each pool in which a batch could take all workers that are not already out of service.
+    fn reduced_pools(&self, each: &Lanes) -> Vec<Group> {
+        let mut serving: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
+        for lane in &each.lanes {
+            let node = self.plan.node_of(*lane).and_then(|name| self.cluster.inventory.nodes.get(name));
+            if let Some(node) = node.filter(|node| takes_pods(node)) {
+                serving.entry(node.batch_pool()).or_default().push(*lane);
+            }
+        }
+
+        let mut groups = Vec::new();
+        for (name, lanes) in serving {
+            let in_service = self.cluster.in_service[&name];
+            let most = most_of_pool(in_service);
+            let pool = each.pools.all.iter().find(|pool| pool.name == name);
+            let batches = pool.map_or(&each.batches, |pool| &pool.batches);
+            let can_take_all = lanes.len() > most && batches.iter().any(|size| *size > most);
+            if can_take_all && in_service < self.pool_size(&name, &lanes) {
+                groups.push(Group::new(lanes, vec![most]));
+            }
+        }
+        groups
     }
 
     fn pool_size(&self, name: &str, lanes: &[ScopeId]) -> usize {
