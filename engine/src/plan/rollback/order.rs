@@ -166,7 +166,11 @@ impl Planner<'_> {
                 && can_move(plan, id, restart.id)
                 && (is_urgent || is_restart(plan, id) || !has_own_rollout(plan, id));
 
-            if (is_whole || is_wanted) && !overtaken.iter().any(|other| must_follow(plan, id, *other)) {
+            // Left behind, a restart would drain its node after the uncordon. If it comes too early, a later round repeats it.
+            let follows_drain = is_whole && is_restart(plan, id) && plan.drain_around(id).is_some();
+            let is_free = || !overtaken.iter().any(|other| must_follow(plan, id, *other));
+
+            if follows_drain || ((is_whole || is_wanted) && is_free()) {
                 moved.push(id);
             } else if !is_restart(plan, id) && !plan.takes_out(id) && !plan.brings_back(id) {
                 overtaken.push(id);
