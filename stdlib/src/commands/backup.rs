@@ -56,7 +56,7 @@ impl Backup {
         }
 
         // Parallel steps on one host can collide here. At worst, an undo asks the user.
-        OwnEdits::watch(cx, host, &backup.paths).await.or_log();
+        OwnEdits::watch(cx, host, &backup.id, &backup.paths).await.or_log();
         Ok(backup)
     }
 
@@ -143,7 +143,12 @@ impl Backup {
 
         let now = self.states(host).await?;
         let own = OwnEdits::read(cx, host).await?;
-        let (changed, edited) = self.compare(host, &own, &now);
+        let (mut changed, mut edited) = self.compare(host, &own, &now);
+        if !edited.is_empty() {
+            let reverted = self.reverted_further(host, &own, &now).await?;
+            changed.retain(|path| !(edited.contains(path) && reverted.contains(path)));
+            edited.retain(|path| !reverted.contains(path));
+        }
         if self.after.is_some() && !edited.is_empty() && !cx.again {
             return Err(self.conflict(cx, host, &edited, &now));
         }
@@ -190,6 +195,21 @@ impl Backup {
         let mut remove = vec!["rm", "-rf", list.as_str()];
         remove.extend(copies.iter().map(String::as_str));
         file::change(host, &remove).await
+    }
+
+    /// Returns the paths that are back at an older backup of this run. A later run restores one if it has adopted that change.
+    async fn reverted_further(&self, host: &Host, own: &OwnEdits, now: &States) -> Result<Vec<String>> {
+        let mut reverted = Vec::new();
+        for id in own.backups_before(&self.id) {
+            if let Some(older) = Backup::read(host, id).await?
+                && older.is_restored
+                && let Some(after) = &older.after
+            {
+                let changed = differences(&older.before, after);
+                reverted.extend(changed.into_iter().filter(|path| older.before.get(path) == now.get(path)));
+            }
+        }
+        Ok(reverted)
     }
 
     /// Returns the paths to restore, and those among them that someone else may have edited.

@@ -16,6 +16,9 @@ use crate::verb::*;
 pub(super) struct OwnEdits {
     /// The paths that the run has backed up on this host.
     paths: Vec<String>,
+    /// The IDs of those backups, oldest first.
+    #[serde(default)]
+    backups: Vec<String>,
     /// Each edit, as a path with its old and new state.
     edits: Vec<(String, Option<State>, Option<State>)>,
     /// The files before each unfinished `long` command, by step.
@@ -38,14 +41,21 @@ impl OwnEdits {
         Ok(host_notes::read(host, &note_name(cx)).await?.unwrap_or_default())
     }
 
-    /// Lets the later commands of the run report their edits of these paths.
-    pub(super) async fn watch(cx: &Context, host: &Host, paths: &[String]) -> Result<()> {
+    /// Lets the later commands of the run report their edits of a backup's paths.
+    pub(super) async fn watch(cx: &Context, host: &Host, backup: &str, paths: &[String]) -> Result<()> {
         let mut own = OwnEdits::read(cx, host).await?;
-        if paths.iter().all(|path| own.paths.contains(path)) {
-            return Ok(());
+        for path in paths {
+            if !own.paths.contains(path) {
+                own.paths.push(path.clone());
+            }
         }
-        own.paths.extend_from_slice(paths);
+        own.backups.retain(|id| id != backup);
+        own.backups.push(backup.to_string());
         host_notes::write(host, &note_name(cx), &own).await
+    }
+
+    pub(super) fn backups_before(&self, backup: &str) -> &[String] {
+        &self.backups[..self.backups.iter().position(|id| id == backup).unwrap_or(0)]
     }
 
     /// Reads the states of the watched files before a command.
