@@ -335,7 +335,7 @@ pub enum Event {
     NodeCordoned {
         /// The node.
         node: String,
-        /// What is wrong with the node.
+        /// The node's problem.
         why: String,
     },
     /// Control plane nodes or etcd hosts are unreachable. kup checks this when a failure or a safety rule stops the run.
