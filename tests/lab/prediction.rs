@@ -22,11 +22,16 @@ pub(crate) struct Prediction {
 }
 
 impl Prediction {
-    /// Predicts a run. `playbook` is the playbook with its parameters.
-    pub(crate) fn new(lab: &Lab, playbook: &[&str]) -> Prediction {
+    /// Predicts an upgrade.
+    pub(crate) fn new(lab: &Lab, playbook: &str, target: &str) -> Prediction {
+        let playbook = [playbook, "--set", &format!("target={target}")];
         let copy = lab.folder.path().join("cluster.toml");
         let folder = lab.folder.path().join("rehearsed");
         let shape = text(lab.kup(&["capture"]).output());
+        // The nodes have the images of each version that the lab has ever built, and a capture names only the newest.
+        let mut shape: toml::Table = shape.parse().expect("a cluster spec");
+        shape["downloaded"] = target.into();
+        let shape = shape.to_string();
         eprintln!("{shape}");
         std::fs::write(&copy, shape).expect("a shape file");
         let kup = |command: &[&str]| {

@@ -18,7 +18,7 @@ pub(crate) const NODES: [&str; 5] = ["cp1", "cp2", "cp3", "w1", "w2"];
 #[test]
 fn an_upgrade_survives_a_blocked_drain_a_lost_connection_and_ten_kills() {
     let lab = Lab::up("cp1 cp2 cp3", "w1 w2");
-    let prediction = Prediction::new(&lab, &["playbooks/kubeadm-minor.kup", "--set", "target=v1.34.4"]);
+    let prediction = Prediction::new(&lab, "playbooks/kubeadm-minor.kup", "v1.34.4");
     let holds_before = holds(&lab);
     let probe = lab.probe();
     let start = Instant::now();
