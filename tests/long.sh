@@ -32,7 +32,8 @@ for part in "$@"; do
     seeds)
       KUP_TIER=full KUP_SEEDS=10000 KUP_FUZZ=100000 tests/run.sh random_runs random_plans no_input_causes
       KUP_TIER=full KUP_SEEDS=1000 tests/run.sh laws::random skips::random many_seeds
-      KUP_TIER=full KUP_SEEDS=2000 tests/run.sh operator::
+      # Five tests take this many seeds each, at several seconds per seed. nextest ends a test after an hour.
+      KUP_TIER=full KUP_SEEDS=400 tests/run.sh operator::
       KUP_TIER=full KUP_SEEDS=50000 tests/run.sh random_extension
       ;;
     timing) KUP_TIER=long tests/run.sh --ignored ;;
