@@ -130,7 +130,7 @@ fn a_plan_of_an_older_version_has_the_durations_of_the_headers() {
     let times: Vec<_> =
         old.steps.iter().map(|step| Durations::default().of(&old, &inventory, step, false)).collect();
     assert_eq!(times, [Some(7_000), Some(23_000)]);
-    assert_eq!(SHIPPED["kubeadm upgrade node"].on_control_plane, 177_000);
+    assert_eq!(SHIPPED["kubeadm upgrade node"].on_control_plane, 130_000);
 }
 
 #[test]
