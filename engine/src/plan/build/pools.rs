@@ -144,7 +144,7 @@ impl<'p> Draft<'p> {
     }
 }
 
-/// Enlarges the batches of some lanes, up to `most`, for those among them that have a larger batch of their own. Returns the
+/// Enlarges the batches of some lanes, up to `most`, where an attachment sets a larger batch. Returns the
 /// group in which the others keep the old sizes.
 fn make_room(lanes: &[ScopeId], batches: &mut [usize], own: &[Group], most: usize) -> Option<Group> {
     let contains = |group: &Group, lane: &ScopeId| group.lanes.binary_search(lane).is_ok();

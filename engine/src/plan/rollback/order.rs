@@ -166,7 +166,7 @@ impl Planner<'_> {
                 && can_move(plan, id, restart.id)
                 && (is_urgent || is_restart(plan, id) || !has_own_rollout(plan, id));
 
-            // Left behind, a restart would drain its node after the uncordon. If it comes too early, a later round repeats it.
+            // A restart after the uncordon would drain its node again. If it comes too early, a later round repeats it.
             let follows_drain = is_whole && is_restart(plan, id) && plan.drain_around(id).is_some();
             let is_free = || !overtaken.iter().any(|other| must_follow(plan, id, *other));
 
