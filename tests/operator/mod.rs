@@ -596,6 +596,6 @@ fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
     ];
     try_seeds(Night::Usual, &tier::sample(seeds, 3));
     try_seeds(Night::Bad, &tier::sample([215, 437], 1));
-    try_seeds(Night::Tired, &[307]);
+    try_seeds(Night::Tired, &[177, 307]);
     try_seeds(Night::Forgetful, &[21]);
 }

@@ -105,10 +105,14 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
         let cause = if is_installed { goal.step } else { goal.source };
         // Only its probe knows whether a step leaves a component as it is on purpose.
         let is_optional = step.node.is_none() || Name::Applied.is_in(&step.ensures);
-        let has_work = matches!(probes.get(&cause), Some(Ok(Check::Needs { .. })));
-        if let Some(components) = running.remove(&goal.step)
-            && (has_work || !(is_optional || is_done(cause)))
-        {
+        let Some(components) = running.remove(&goal.step) else { continue };
+        let has_work = match probes.get(&cause) {
+            Some(Ok(Check::Needs { current, .. })) => {
+                older.contains_key(&cause) || confirms(current, &components)
+            }
+            _ => false,
+        };
+        if has_work || !(is_optional || is_done(cause)) {
             older.entry(cause).or_insert(components);
             causes.insert(cause);
         }
@@ -139,6 +143,13 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
         }
     }
     found
+}
+
+/// Returns whether the work that a probe has found confirms a downgrade. kube-proxy can be old on purpose, and kubeadm's
+/// probe also finds work while a static pod restarts, so it must name kube-proxy.
+fn confirms(current: &str, components: &BTreeSet<String>) -> bool {
+    let is_proxy = |component: &str| component.starts_with("kube-proxy ");
+    is_proxy(current) || components.iter().any(|component| !is_proxy(component))
 }
 
 /// The version that a step has brought.
@@ -248,4 +259,19 @@ fn components<'a>(step: &Step, now: &'a Inventory, pods: &'a [Running]) -> Vec<(
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_kube_proxy_counts_only_if_the_probe_names_it() {
+        let mut older = BTreeSet::from(["kube-proxy v1.36.8".to_string()]);
+        assert!(confirms("kube-proxy v1.36.8", &older));
+        assert!(!confirms("kube-apiserver is not Ready", &older));
+
+        older.insert("kube-scheduler v1.36.8".to_string());
+        assert!(confirms("kube-apiserver is not Ready", &older));
+    }
 }

@@ -97,6 +97,16 @@ fn a_resume_repeats_what_a_person_has_undone() {
 }
 
 #[test]
+fn a_resume_does_not_repeat_kubeadm_for_a_kube_proxy_that_is_old_on_purpose() {
+    let paused = Paused::at("3+1@v1.36.8 --seed 1 --set way_back=10m --fault F23@cp1");
+    paused.enter("approve RUN --yes").exits(3);
+
+    // The old kubelet has just returned, and has not reported the API server as Ready yet.
+    let changes = changes(&paused.enter("resume RUN --yes --json").exits(3));
+    assert_eq!(nodes_of(&changes, "kubeadm upgrade apply"), [""; 0]);
+}
+
+#[test]
 fn a_resume_does_not_drain_a_worker_that_a_person_has_upgraded() {
     let paused = Paused::at("1+3@v1.36.8 --fault F23@w2");
     paused.by_hand("w3", &by_hand::change_worker("v1.37.3"));
