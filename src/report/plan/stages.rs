@@ -177,8 +177,7 @@ impl NodesInLanes<'_> {
         let mut most_at_once = 1;
         for id in &self.eaches {
             let Some(each) = plan.lanes(*id) else { continue };
-            let batch = each.batches.iter().copied().max().unwrap_or(1);
-            most_at_once = most_at_once.max(batch.min(each.lanes.len()).min(self.nodes.len()));
+            most_at_once = most_at_once.max(self.most_at_once(plan, each));
             if order.is_empty() {
                 order = self.beginning(plan, *id, each);
             }
@@ -193,6 +192,25 @@ impl NodesInLanes<'_> {
         let pace = if most_at_once == 1 { "one".to_string() } else { format!("up to {most_at_once}") };
         order.push(format!("{then}{pace} at a time"));
         format!("{nodes}: {}", order.join(", "))
+    }
+
+    /// Returns an upper bound for how many of these nodes an `each` takes together.
+    fn most_at_once(&self, plan: &Plan, each: &Lanes) -> usize {
+        let largest = |sizes: &[usize]| sizes.iter().copied().max().unwrap_or(1);
+        let nodes_in = |lanes: &[ScopeId]| {
+            lanes
+                .iter()
+                .filter_map(|lane| plan.node_of(*lane))
+                .filter(|node| self.nodes.contains(node))
+                .count()
+        };
+        let waiting = |lanes: &[ScopeId], sizes: &[usize]| nodes_in(lanes).saturating_sub(largest(sizes));
+
+        // Pools share no lanes, but groups can.
+        let in_pools: usize = each.pools.all.iter().map(|pool| waiting(&pool.lanes, &pool.batches)).sum();
+        let in_group = each.pools.groups.iter().map(|group| waiting(&group.lanes, &group.batches)).max();
+        let nodes = each.lanes.len().min(self.nodes.len());
+        largest(&each.batches).min(nodes.saturating_sub(in_pools.max(in_group.unwrap_or(0))))
     }
 
     /// Returns the canaries of an `each`, and what the other nodes wait for.

@@ -94,8 +94,10 @@ fn a_cordoned_worker_limits_only_a_batch_that_would_take_all_others() {
     for (workers, is_limited) in [(3, true), (4, false)] {
         let cluster = Cluster::broken(1, workers, NO_WORKLOADS, "cp1", "kubectl cordon w3");
         std::fs::write(cluster.kup.path("p.kup"), playbook).unwrap();
-        let plan = cluster.run("plan p.kup --steps").exits(0).stdout;
-        assert_eq!(plan.contains(": one at a time"), is_limited, "{plan}");
+        for command in ["plan p.kup", "plan p.kup --steps"] {
+            let plan = cluster.run(command).exits(0).stdout;
+            assert_eq!(plan.contains(": one at a time"), is_limited, "{plan}");
+        }
     }
 }
 
