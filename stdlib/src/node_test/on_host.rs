@@ -71,7 +71,12 @@ impl Tools {
 
     /// Returns whether kup can use the network of a pod.
     pub(super) fn enters_pods(&self) -> bool {
-        self.reads_host() && self.lacks(&["bash", "nsenter", "timeout"]).is_none()
+        self.cannot_enter_pods().is_none()
+    }
+
+    /// Returns why kup cannot use the network of a pod.
+    pub(super) fn cannot_enter_pods(&self) -> Option<String> {
+        self.no_shell.clone().or(self.lacks(&["awk", "bash", "nsenter", "timeout"]))
     }
 
     /// Says which of these programs the host lacks.
@@ -85,7 +90,7 @@ impl Tools {
         if let Some(why) = self.no_shell.clone().or(self.lacks(&["awk"])) {
             return vec![untested("the host and pod networking", &why)];
         }
-        let network = self.lacks(&["bash", "nsenter", "timeout"]).map(|why| untested("pod networking", &why));
+        let network = self.cannot_enter_pods().map(|why| untested("pod networking", &why));
         let ports = self.lacks(&["ss"]).map(|why| untested("listening ports", &why));
         let routes = self.lacks(&["ip"]).map(|why| untested("routes", &why));
         network.into_iter().chain(ports).chain(routes).collect()

@@ -176,10 +176,10 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     let missing_right = if image.is_some() { missing_right? } else { missing_right.or_log().flatten() };
 
     let mut look = Look::default();
-    match &tools.error {
-        Some(error) => look.cannot_read(API, error),
-        None if tools.enters_pods() => {}
-        None => look.cannot_test("Services and DNS", "kup needs SSH access to a node with bash and nsenter"),
+    if let Some(error) = &tools.error {
+        look.cannot_read(API, error);
+    } else if let Some(why) = tools.cannot_enter_pods() {
+        look.cannot_test("Services and DNS", &why);
     }
     let (Some(image), None) = (image, &missing_right) else {
         look.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));
