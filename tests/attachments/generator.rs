@@ -75,7 +75,7 @@ const CONDITIONS: [(&str, &[&str]); 9] = [
 
 /// The policies and the settings. `#` stands for the number of the block, so that two blocks have different values.
 const LINES: [&str; 18] = [
-    "timeout 7#m",
+    "timeout 1h1#m",
     "retry 1#",
     "approve \"question #\"",
     "window \"Sun 0#:00-09:00 UTC\"",

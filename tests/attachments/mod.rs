@@ -123,13 +123,17 @@ impl<'u> Trial<'u> {
                 blocks[index].lines.retain(|other| other != line);
                 let Some(without) = self.build(&blocks, &upgrade.inventory) else { continue };
                 let changed = changed_nodes(plan, &without);
-                if changed.is_empty() && plan::digest(plan) == plan::digest(&without) {
+                let is_rival = |other: &String| name_of(other) == name_of(line) && name_of(line) != "approve";
+                let nodes =
+                    BTreeSet::from_iter(points(plan, block).into_iter().filter_map(|point| point.node));
+                // For a single node, one batch size is as good as another.
+                let is_equivalent = name_of(line) == "batch" && nodes.len() == 1 && others().any(is_rival);
+                if changed.is_empty() && plan::digest(plan) == plan::digest(&without) && !is_equivalent {
                     self.mistakes.push(format!("`{line}` does not change the plan"));
                 }
 
                 // A later line can replace this one for some nodes. A fixed `timeout` replaces a setting.
-                let is_rival = |other: &String| name_of(other) == name_of(line) && name_of(line) != "approve";
-                for node in points(plan, block).into_iter().filter_map(|point| point.node) {
+                for node in nodes {
                     if !changed.contains(&node) && !others().any(is_rival) {
                         self.mistakes.push(format!("`{line}` changes nothing for {node}"));
                     }
