@@ -114,7 +114,7 @@ fn checking_a_long_line_with_errors_takes_linear_time() {
     let cases = [
         ("K0111", "run command \"", "${{ x } ", "\""),
         ("K0111", "run command \"", "${{ x } } ", "}}\""),
-        ("K0111", "run command \"", "${{ x # } ", "\""),
+        ("K0112", "run command \"", "${{ x # } ", "\""),
         ("K0104", "run command \"", r#"\"x "#, ""),
         ("K0104", "run command \"", r#"{\"x\": 1}, "#, ""),
         ("K0104", "run command \"", r#"\"x} "#, ""),
