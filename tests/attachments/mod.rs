@@ -39,7 +39,7 @@ struct Trial<'u> {
     program: Program,
     values: Vec<Value>,
     mistakes: Vec<String>,
-    /// What the trial has covered.
+    /// The cases that the trial has covered.
     seen: Vec<String>,
     is_loud: bool,
 }
@@ -113,7 +113,7 @@ impl<'u> Trial<'u> {
                 if line == "window none" || others().any(|other| other == line) {
                     continue;
                 }
-                // The plan says so if a later line replaces this one everywhere.
+                // The plan reports a line that a later one overrides everywhere.
                 let says = format!("{} is overridden by", line.trim_start_matches("set "));
                 if plan.attachments[index].replaced.iter().any(|sentence| sentence.starts_with(&says)) {
                     continue;

@@ -32,7 +32,7 @@ const PATIENCE: usize = 25;
 /// A failure of the test, for a person.
 type Wrong = String;
 
-/// What a curious operator wants to do at a stop. If that is impossible, it repairs the culprit and continues.
+/// The action that a curious operator tries at a stop. If that is impossible, it repairs the culprit and continues.
 #[derive(Clone, Copy)]
 enum Idea {
     Continue,

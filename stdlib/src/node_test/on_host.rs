@@ -18,7 +18,7 @@ const OF_CONTROL_PLANE: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller"
 /// The seconds that a change may wait for kube-proxy. It usually syncs within one.
 const SYNC_LIMIT: f64 = 10.0;
 
-/// What a host offers to the test.
+/// The programs and images that the test can use on a host.
 #[derive(Default)]
 pub(super) struct Tools {
     /// Why kup cannot run its scripts there.
