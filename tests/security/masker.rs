@@ -5,8 +5,8 @@ use serde_json::json;
 
 const HEX: &str = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
 
-/// Outputs with their credentials between `«` and `»`.
-const PRINTED: &[&str] = &[
+/// Outputs with their credentials between `«` and `»`. Everything else must stay readable.
+const OUTPUTS: &[&str] = &[
     "  password = \"«it's \\\"x»\"\n  auth = '«dTpw»'\n  identitytoken = \"\"\n  username = \"pull\"",
     "abcdef.«0123456789abcdef»   23h   authentication,signing",
     "kubeadm join a:6443 --token «abcdef.0123456789abcdef» --discovery-token-ca-cert-hash sha256:HEX",
@@ -35,9 +35,25 @@ const PRINTED: &[&str] = &[
     "env[DB_PASSWORD].value: «plain»",
     "password: |\n  «plain»\nuser: ops",
     r#"write file /a text="user = \"ü\"\npassword = \"«plain»\"\ntoken: «plain»" mode=600"#,
-];
-
-const HARMLESS: &[&str] = &[
+    "[client.csi]\n\tkey = «AQBvaBFZAAAAABAA9VHgwCg3rWn8fMaX8KL01A==»\n\tcaps mon = \"profile rbd\"",
+    "mount -o name=admin,key=«AQD+/BFZAAAAABAA9VHgwCg3rWn8fMaX8KL01A==» mon:/ /mnt",
+    "dial app:«pa:ss@word»@tcp(db:3306)/shop\nDSN=app:«plain»@unix(/run/mysqld.sock)/shop",
+    "user: app\npass: «plain»\nsmtp_pass: \"«plain»\"\nconfig {user: app, pass: «hunter2»}",
+    "DB_PWD=«plain»\nMYSQL_PWD=«1234»\nADMIN_PW=«plain»\nServer=db;Uid=app;Pwd=«plain»;",
+    "ETCDCTL_USER=root:«plain» etcdctl get a\nexport ETCDCTL_USER='root:«plain»'",
+    "redis-cli -h db -a «plain» ping; ipmitool -H bmc -U ops -P «plain» power cycle",
+    "openssl pkcs12 -passin pass:«plain» -in a.p12",
+    "CREATE USER app IDENTIFIED BY '«plain»'; ALTER ROLE app PASSWORD '«plain»'",
+    "secret: «HEX»\nsecret: «S3cr3t!»\njwt_secret: «plain»\nauth: «ops:plain»\ntoken: «123456789012»",
+    // These only resemble credentials.
+    r#"{"secret":"web-tls-2027","auth":"2.4.1-rc.1","token":"v1.12.0-RC1","shadow":"blue-green-2"}"#,
+    "auth: oauth2-proxy\nauth = \"AlwaysAllow\"\nauth: OAuth2\nauth: HEX\nauth: registry.example/auth:v1.2",
+    "secret: shop/db-2027\nSECRET=web-tls\n- name: AUTH\n  value: oidc",
+    "totem {\n  token: 3000\n}\ntoken = 10000\ntoken: 30s\nkubeadm --token 24h",
+    "pass: 12\n--- PASS: TestUpgrade (0.01s)\nbypass: cache\nproxy_pass backend_pool;\nsecond pass: 2027-01-03",
+    "PWD=/Users/ops\nOLDPWD=/Users\npwd: /root\nETCDCTL_USER=root\nRUN_USER=app:staff",
+    "app@tcp(db:3306)/shop\nls -a /etc; redis-cli -p 6379 ping; ipmitool -p 623 power status",
+    "checksum: AQIDBAUGBwgJCgsMDQ4PEBESExQVFhcYGRobHA==",
     "curl -u ops:$PASSWORD -H \"Authorization: Bearer ${TOKEN}\" 'https://a?token=$(pass a)'",
     "docker run -u app:staff -p 80:80 a; date -u +%H:%M; journalctl -u kubelet",
     "--set token=env(TOKEN) --set token=plain --sudo-password 'file(/a)' stdin=token",
@@ -58,7 +74,7 @@ const HARMLESS: &[&str] = &[
 
 #[test]
 fn only_the_credentials_of_an_output_are_masked() {
-    for marked in PRINTED.iter().chain(HARMLESS) {
+    for marked in OUTPUTS {
         let marked = marked.replace("HEX", HEX);
         let text = marked.replace(['«', '»'], "");
         let expected = Vec::from_iter(marked.split(['«', '»']).step_by(2)).join("***");
@@ -110,10 +126,27 @@ fn each_usual_form_is_masked_in_each_kind_of_quotes() {
 
 #[test]
 fn a_command_can_identify_its_output_as_a_credential() {
-    assert_eq!(mask_stdout("kubeadm certs certificate-key", HEX), "***");
-    assert_eq!(mask_stdout("crictl ps -q", HEX), HEX);
-    assert_eq!(mask_stdout("kubectl get secret a -o jsonpath={.data.b} | base64 -d", "plain"), "***");
-    assert_eq!(mask_stdout("kubectl get secret a -o name", "secret/a"), "secret/a");
+    for (command, stdout, is_masked) in [
+        ("kubeadm certs certificate-key", HEX, true),
+        ("crictl ps -q", HEX, false),
+        ("kubectl get secret a -o jsonpath={.data.b} | base64 -d", "two words", true),
+        ("kubectl get -n shop secret consumer -o jsonpath={.data.b}", "cGxhaW4=", true),
+        ("kubectl get secrets/a -o 'jsonpath={.data}'", r#"{"a":"YQ==", "b":"Yg=="}"#, true),
+        ("kubectl get -n shop secret/a -o json | jq -r .data.b; echo", "cGxhaW4=", true),
+        ("oc get secret a --template='{{index .data \"b\"}}'", "cGxhaW4=", true),
+        ("kubectl get -n shop secret -o name", "secret/a", false),
+        ("kubectl get secret a -o jsonpath={.metadata.uid}", "a-b", false),
+        ("kubectl get secret a -o jsonpath={.data.b} | sha256sum", HEX, false),
+        (
+            "kubectl get secret a -o jsonpath={.data.b} | base64 -d | openssl x509 -enddate",
+            "notAfter=May 1",
+            false,
+        ),
+        ("kubectl get secret a -o json | jq '.data | keys[]'", "tls.crt", false),
+        ("kubectl get configmap secret-store -o jsonpath={.data.b}", "vault", false),
+    ] {
+        assert_eq!(mask_stdout(command, stdout), if is_masked { "***" } else { stdout }, "{command}");
+    }
     assert_eq!(
         mask_stdout("helm upgrade a b", "REVISION: 2\nNOTES:\nLog in with plain"),
         "REVISION: 2\nNOTES:\n(omitted: see `helm get notes`)"
@@ -128,7 +161,7 @@ fn a_masked_token_is_recognized_as_a_copy() {
 
 #[test]
 fn any_text_keeps_its_lines_and_json_stays_valid() {
-    let all = [PRINTED, HARMLESS, &["\u{1b}[0m😀\t\r\\"]].concat().join("\n");
+    let all = [OUTPUTS, &["\u{1b}[0m😀\t\r\\"]].concat().join("\n");
     let pieces: Vec<&str> = all.split_inclusive([' ', '"', ':', '=', '\n', '\\']).collect();
     let mut random = fastrand::Rng::with_seed(1);
     for _ in 0..20_000 {

@@ -39,14 +39,15 @@ pub(super) fn find(lines: &[Line]) -> Spans {
         }
 
         let Some((name, value)) = field(line.text) else { continue };
-        let is_variable = name == "value"
-            && field(previous)
-                .is_some_and(|(key, variable)| key == "name" && names::kind(variable).is_some());
+        let variable = field(previous).filter(|(key, _)| name == "value" && *key == "name");
+        let owner = variable.map_or(name, |(_, variable)| variable);
         if matches!(value, "|" | "|-" | "|+" | ">" | ">-" | ">+") {
-            if secret_data.is_some() || is_variable || names::kind(name).is_some() {
+            if secret_data.is_some() || names::kind(owner).is_some() {
                 scalar = Some(line.indent + span(line.text, name).start);
             }
-        } else if (secret_data.is_some() || is_variable) && is_literal(value) {
+        } else if (secret_data.is_some() && is_literal(value))
+            || (variable.is_some() && names::is_credential(owner, value))
+        {
             add(line, value);
         } else if matches!(name, "data" | "stringData") && is_in_secret(lines, i, name) {
             secret_data = Some(line.indent);

@@ -1,6 +1,6 @@
 //! Finds the credentials in a line of JSON. Each one lies within a string, so masking keeps the JSON valid.
 
-use super::names::{self, Kind, is_literal};
+use super::names::{is_credential, is_literal};
 use super::{Spans, positions};
 
 /// Returns whether a line is a JSON document, or a string field of an indented one.
@@ -27,10 +27,7 @@ pub(super) fn find(line: &str) -> Spans {
         is_in_data &= !gap.contains('}');
 
         let is_value = gap == ":" || (gap == "," && name.starts_with("--") && !string.starts_with('-'));
-        let is_named = || {
-            names::kind(name).is_some_and(|kind| kind != Kind::Ambiguous || (gap == ":" && string.len() >= 8))
-        };
-        if is_value && (is_in_data || is_named()) && is_literal(string) {
+        if is_value && ((is_in_data && is_literal(string)) || is_credential(name, string)) {
             found.push(start..end);
         } else if string.len() >= 8 {
             let inner = in_string(&line[start - 1..=end]);

@@ -51,12 +51,26 @@ pub fn mask_stdout(command: &str, stdout: &str) -> String {
 
     let has = |part: &str| command.contains(part);
     let is_word = stdout.split_whitespace().count() == 1;
-    let is_secret_data = has("get secret") && has(".data.") && !has("sum") && !has("| wc");
     let is_key = (has("certificate-key") || has("upload-certs")) && tokens::is_hex_key(stdout.trim());
-    if is_word && (is_secret_data || is_key || has("get-login-password")) {
+    // In a longer command line, the output can come from another command.
+    let is_whole = !stdout.trim().is_empty() && !["&&", ";", ">", "$("].into_iter().any(has);
+    if (is_word && (is_key || has("get-login-password"))) || ((is_word || is_whole) && prints_secret(command))
+    {
         return MASK.to_string();
     }
     mask(stdout).into_owned()
+}
+
+/// Returns whether a command prints the data of a Secret without the object around it.
+fn prints_secret(command: &str) -> bool {
+    let words = || command.split(|c: char| c.is_whitespace() || "\"'/|{}[=".contains(c));
+    let gets_secret =
+        words().skip_while(|word| *word != "get").any(|word| matches!(word, "secret" | "secrets"));
+    let is_summary = |word: &str| {
+        matches!(word, "wc" | "cksum" | "md5sum" | "x509" | "keys")
+            || (word.starts_with("sha") && word.ends_with("sum"))
+    };
+    gets_secret && command.contains(".data") && !words().any(is_summary)
 }
 
 /// Returns whether a text contains a credential.

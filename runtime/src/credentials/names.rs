@@ -1,5 +1,8 @@
 //! Which names announce a credential, and which values are not one.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 /// What a name says about its value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Kind {
@@ -7,7 +10,7 @@ pub(super) enum Kind {
     Password,
     /// It is a token or a key.
     Token,
-    /// It is a credential in a config file. Elsewhere, it usually names an object or a method.
+    /// It is a credential, or it names an object or a method. Only its form can tell.
     Ambiguous,
 }
 
@@ -24,6 +27,12 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
             "tlssecret",
             "certsecret",
             "existingsecretkey",
+            "askpass",
+            "proxypass",
+            "cgipass",
+            "uwsgipass",
+            "grpcpass",
+            "oldpwd",
         ],
     ),
     (
@@ -39,7 +48,8 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
             "dbpass",
             "becomepass",
             "bindpw",
-            "mysqlpwd",
+            "rootpw",
+            "rediscliauth",
         ],
     ),
     (
@@ -61,6 +71,16 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
             "clientsecret",
             "tokensecret",
             "credentialsecret",
+            "jwtsecret",
+            "sharedsecret",
+            "cookiesecret",
+            "sessionsecret",
+            "signingsecret",
+            "apisecret",
+            "secretkeybase",
+            "masterkey",
+            "licensekey",
+            "unsealkey",
             "dockerconfigjson",
         ],
     ),
@@ -84,7 +104,16 @@ pub(super) fn kind(name: &str) -> Option<Kind> {
             return if is_variable { kind.and(Some(Kind::Token)) } else { kind };
         }
     }
-    name.ends_with("_PASS").then_some(Kind::Password)
+
+    // Only as a whole word, because of `bypass`. Tests print `PASS`, and `PWD` is the working directory.
+    let (start, last) = name.split_at(name.rfind(['_', '-', '.']).map_or(0, |at| at + 1));
+    match last {
+        "PASS" | "PWD" | "PW" if start.ends_with('_') => Some(Kind::Password),
+        "pwd" | "Pwd" => Some(Kind::Password),
+        // It also counts things: `pass: 2`.
+        "pass" => Some(Kind::Token),
+        _ => None,
+    }
 }
 
 fn ends_with(name: &str, ending: &str) -> bool {
@@ -98,7 +127,50 @@ pub fn is_credential_name(name: &str) -> bool {
     kind(name).is_some() || name.ends_with("htpasswd")
 }
 
-/// Returns whether the value of a credential's name can be the credential itself.
+/// Returns whether a name and its value are a credential together.
+pub(super) fn is_credential(name: &str, value: &str) -> bool {
+    let fits = match kind(name) {
+        None => return false,
+        Some(Kind::Password) => true,
+        Some(Kind::Token) => !is_quantity(value),
+        // A service called `auth` can have a commit hash as its version.
+        Some(Kind::Ambiguous) if ends_with(name, "auth") => is_login(value) || is_scrambled(value),
+        Some(Kind::Ambiguous) => is_scrambled(value) || has_long_word(value),
+    };
+    fits && is_literal(value)
+}
+
+/// Returns whether a value is a short number, a duration, a date or a version.
+fn is_quantity(value: &str) -> bool {
+    let number = value.trim_end_matches(['m', 's', 'h']);
+    let is_number = number.len() <= 10 && number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    let mut parts = value.trim_start_matches('v').split(['.', '-', '+']);
+    let is_short_number = |part: Option<&str>| part.is_some_and(|part| part.parse::<u16>().is_ok());
+    is_number || (value.contains('.') && is_short_number(parts.next()) && is_short_number(parts.next()))
+}
+
+/// Returns whether a value is `USER:PASSWORD`, plain or in base64. An image has a path or a version instead.
+fn is_login(value: &str) -> bool {
+    if let Some((user, password)) = value.split_once(':') {
+        return !user.contains('/') && !is_quantity(password) && password != "latest";
+    }
+    STANDARD.decode(value).is_ok_and(|text| text.contains(&b':') && text.iter().all(u8::is_ascii_graphic))
+}
+
+/// Returns whether a value cannot be an object's name, which is lowercase, or a method such as `AlwaysAllow` or `OAuth2`.
+fn is_scrambled(value: &str) -> bool {
+    let has_both_cases = value.contains(char::is_uppercase) && value.contains(char::is_lowercase);
+    let letters = value.trim_end_matches(|c: char| c.is_ascii_digit());
+    let is_word = letters.chars().all(char::is_alphabetic) && value.len() - letters.len() <= 1;
+    let is_mixed = has_both_cases && (!is_word || has_long_word(value)) && !is_quantity(value);
+    is_mixed || value.contains(['!', '#', '%', '^', '&', '*', '$']) || value.ends_with('=')
+}
+
+fn has_long_word(value: &str) -> bool {
+    value.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word.len() >= 20)
+}
+
+/// Returns whether a value can be a credential itself, whatever its name.
 pub(super) fn is_literal(value: &str) -> bool {
     let is_ordinary =
         ORDINARY.split(' ').any(|word| word.eq_ignore_ascii_case(value.trim_end_matches(['.', ',', ':'])));
@@ -118,8 +190,8 @@ fn is_variable(value: &str) -> bool {
 
 /// Returns whether a value is a path or a URL. Base64 can also start with a slash.
 fn is_location(value: &str) -> bool {
-    let directory = value.strip_prefix('/').and_then(|path| path.split_once('/'));
-    directory.is_some_and(|(name, _)| name.len() > 2 && name.bytes().all(|byte| byte.is_ascii_lowercase()))
+    let directory = value.strip_prefix('/').and_then(|path| path.split('/').next());
+    directory.is_some_and(|name| name.len() > 2 && name.bytes().all(|byte| byte.is_ascii_lowercase()))
         || ["http://", "https://", "sha256:"].iter().any(|start| value.starts_with(start))
         || [".key", ".pem"].iter().any(|end| value.ends_with(end))
 }

@@ -5,7 +5,7 @@ use super::{Spans, span};
 /// The shortest secret part of a token.
 const SHORTEST: usize = 16;
 
-const PREFIXES: [&str; 17] = [
+const PREFIXES: [&str; 21] = [
     // JSON in base64: service account tokens, OIDC tokens and Docker configs
     "eyJ",
     // EKS, Google Cloud, OpenShift and Vault
@@ -13,15 +13,19 @@ const PREFIXES: [&str; 17] = [
     "ya29.",
     "sha256~",
     "hvs.",
-    // GitHub, GitLab, Docker Hub, Slack and age
+    // GitHub, GitLab, Docker Hub, Slack, Grafana, Tailscale and age
     "ghp_",
     "gho_",
     "ghs_",
     "github_pat_",
     "glpat-",
+    "glrt-",
+    "gldt-",
     "dckr_pat_",
     "xoxb-",
     "xoxp-",
+    "glsa_",
+    "tskey-",
     "AGE-SECRET-KEY-",
     // PEM private keys in base64: PKCS #8, RSA and EC
     "LS0tLS1CRUdJTiBQUklWQVRF",
@@ -58,7 +62,20 @@ pub(super) fn find(line: &str) -> Spans {
     for marker in MARKERS.iter().filter(|marker| line.contains(**marker)) {
         found.extend(line.split(marker).skip(1).filter_map(secret_part).map(|part| span(line, part)));
     }
+    if line.contains("==") {
+        let words = line.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '+' | '/'));
+        for word in words.filter(|word| is_ceph_key(word)) {
+            let at = span(line, word);
+            found.extend(line[at.end..].starts_with("==").then_some(at.start..at.end + 2));
+        }
+    }
     found
+}
+
+/// Returns whether a word is a CephX key without its padding: the type 1, a timestamp and 16 bytes, in base64.
+/// ceph/ceph: src/auth/Crypto.cc, `CryptoKey::encode`.
+fn is_ceph_key(word: &str) -> bool {
+    (38..=42).contains(&word.len()) && matches!(word.as_bytes(), [b'A', b'Q', b'A'..=b'D', ..])
 }
 
 fn secret_part(text: &str) -> Option<&str> {

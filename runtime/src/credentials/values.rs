@@ -9,6 +9,10 @@ const IN_QUERIES: [&str; 7] = ["key", "secret", "auth", "pass", "pwd", "sig", "s
 /// The words of the header `Authorization` before its value.
 const SCHEMES: [&str; 5] = ["bearer ", "basic ", "token ", "apikey ", "digest "];
 
+/// The binaries whose password follows a one-letter option and a space.
+const PASSWORD_OPTIONS: [(&str, u8); 4] =
+    [("redis-cli", b'a'), ("valkey-cli", b'a'), ("ipmitool", b'P'), ("mongosh", b'p')];
+
 /// How far kup looks around a separator before it decides. This keeps the time linear.
 const REACH: usize = 200;
 
@@ -22,6 +26,8 @@ enum End {
     Space,
     Line,
     Quote(char),
+    /// After this many bytes.
+    Length(usize),
 }
 
 /// The text from the start of a value, and where the value ends.
@@ -34,7 +40,7 @@ pub(super) fn find(line: &str) -> Spans {
         let may_end_name = match bytes[at] {
             b'=' | b':' => true,
             b' ' | b'\t' => bytes[at - 1].is_ascii_alphabetic(),
-            b'p' => bytes[at - 1] == b'-',
+            b'p' | b'P' | b'a' => bytes[at - 1] == b'-',
             _ => false,
         };
         if !may_end_name || found.last().is_some_and(|last| at < last.end) {
@@ -45,8 +51,10 @@ pub(super) fn find(line: &str) -> Spans {
         let rest = &line[at + 1..line.floor_char_boundary(at + REACH)];
         let candidate = match bytes[at] {
             b'=' => after_equals(head, rest),
-            b':' => after_user(head, rest).or_else(|| setting(head, rest)),
-            b'p' => after_short_option(head, rest),
+            b':' => {
+                in_data_source(head, rest).or_else(|| after_user(head, rest)).or_else(|| setting(head, rest))
+            }
+            letter @ (b'p' | b'P' | b'a') => after_short_option(head, letter, rest),
             _ => after_space(head, rest),
         };
         if let Some((start, end)) = candidate
@@ -56,6 +64,11 @@ pub(super) fn find(line: &str) -> Spans {
         }
     }
     found
+}
+
+/// Keeps a candidate only if its value fits its name.
+fn fitting<'t>(name: &str, candidate: Candidate<'t>) -> Candidate<'t> {
+    candidate.filter(|(text, end)| names::is_credential(name, value(text, *end)))
 }
 
 /// Splits the name at the end of a text from what precedes it.
@@ -106,9 +119,9 @@ fn after_equals<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         let is_phrase = kind == Kind::Password
             && name.contains(char::is_lowercase)
             && !rest.contains(['=', ';', '&', '|']);
-        return unquoted(rest, if is_phrase { End::Line } else { End::Space });
+        return fitting(name, unquoted(rest, if is_phrase { End::Line } else { End::Space }));
     }
-    if kind == Kind::Ambiguous { None } else { argument(rest) }
+    fitting(name, argument(rest))
 }
 
 /// Finds the value in `name: value` or `name = value`. Error messages have the same form.
@@ -129,18 +142,19 @@ fn setting<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     let is_scheme =
         |scheme: &&str| text.get(..scheme.len()).is_some_and(|own| own.eq_ignore_ascii_case(scheme));
     let scheme = SCHEMES.into_iter().find(is_scheme).filter(|_| is_header || name.ends_with("uthorization"));
-    if is_header || scheme.is_some() {
+    // OpenSSL has `-passin pass:PASSWORD`.
+    if is_header || scheme.is_some() || last_word(before).starts_with("-pass") {
         return argument(&text[scheme.map_or(0, str::len)..]);
     }
     if text.starts_with(QUOTES) {
-        return unquoted(text, End::Space);
+        return fitting(name, unquoted(text, End::Space));
     }
 
     // Images and user names also have colons: `auth:v1.2`.
     let is_joined = text.len() == rest.len() && kind != Kind::Password;
     let word = value(text, End::Space);
     if is_joined
-        || !is_literal(word)
+        || !names::is_credential(name, word)
         || word.ends_with(':')
         || last_word(before) == "param"
         || last_word(before) == "let"
@@ -174,12 +188,18 @@ fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     if name.starts_with("--") {
         // In a manual, `--token FILE` has no value.
         let has_value = names::kind(name)? != Kind::Ambiguous && !rest.starts_with('-');
-        return argument(rest).filter(|(text, end)| {
+        return fitting(name, argument(rest)).filter(|(text, end)| {
             has_value && !value(text, *end).bytes().all(|byte| byte.is_ascii_uppercase())
         });
     }
     if name == "Bearer" {
         return argument(rest).filter(|(text, end)| is_unusual(value(text, *end)));
+    }
+
+    let is_sql = (name == "PASSWORD" && before.ends_with(' '))
+        || (name.eq_ignore_ascii_case("by") && last_word(before).eq_ignore_ascii_case("identified"));
+    if is_sql && rest.starts_with(QUOTES) {
+        return unquoted(rest, End::Space);
     }
 
     // netrc, keepalived, HAProxy and Redis separate a value with a space. Most words need no closer look.
@@ -210,13 +230,20 @@ fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         Kind::Token => is_alone && is_unusual(word),
         Kind::Ambiguous => false,
     };
-    is_secret.then_some((text, end))
+    fitting(name, is_secret.then_some((text, end)))
 }
 
-/// Finds the value of `-p`, for the binaries where it is a password.
-fn after_short_option<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+/// Finds the value of a one-letter option, for the binaries where it is a password.
+fn after_short_option<'t>(head: &str, letter: u8, rest: &'t str) -> Candidate<'t> {
     let command = head.strip_suffix(" -")?.rsplit([';', '&', '|']).next()?;
     let words = || command.split([' ', '"', '\'', '`', '=', '/']);
+    if words().any(|word| PASSWORD_OPTIONS.contains(&(word, letter))) {
+        return argument(rest.strip_prefix(' ')?).filter(|(text, _)| !text.starts_with('-'));
+    }
+    if letter != b'p' {
+        return None;
+    }
+
     let is_login = command.contains(" login")
         && words()
             .any(|word| matches!(word, "docker" | "podman" | "nerdctl" | "skopeo" | "helm" | "oc" | "az"));
@@ -225,6 +252,14 @@ fn after_short_option<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     }
     let is_mysql = words().any(|word| matches!(word, "mysql" | "mysqldump" | "mysqladmin" | "mariadb"));
     if is_mysql && command.contains(" -u") { argument(rest) } else { None }
+}
+
+/// Finds the password in a data source of Go's MySQL driver: `USER:PASSWORD@tcp(HOST)/DATABASE`.
+fn in_data_source<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+    let word = rest.split([' ', '"', '\'']).next()?;
+    let end = word.find("@tcp(").or_else(|| word.find("@unix("))?;
+    let is_scheme = rest.starts_with("//");
+    (!is_scheme && !split_name(head).1.is_empty()).then_some((rest, End::Length(end)))
 }
 
 /// Finds the password in `-u USER:PASSWORD`. In `docker run -u 1000:1000` and `date -u +%H:%M`, there is no user.
@@ -242,7 +277,8 @@ fn after_user<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         option.trim_end_matches('='),
         "--user" | "--proxy-user" | "--auth" | "--creds" | "--src-creds" | "--dest-creds"
     );
-    if !(is_joined || is_short || is_long || before.ends_with("stats auth ")) {
+    let is_named = option.ends_with("ETCDCTL_USER=") || before.ends_with("stats auth ");
+    if !(is_joined || is_short || is_long || is_named) {
         return None;
     }
 
@@ -292,6 +328,7 @@ fn value(text: &str, end: End) -> &str {
             End::Quote(quote) => {
                 (c == quote && !text[..at].ends_with('\\')) || (c == '\\' && next.starts_with("\" "))
             }
+            End::Length(length) => at == length,
             End::ShellWord => "\"'\\` ;&|<>)".contains(c),
             End::Query => "\"'\\` ;&|<>)#,".contains(c),
             End::Line if c == ' ' => next.starts_with(['#', '(', '/', ' ', '}']),
