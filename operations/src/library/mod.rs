@@ -30,6 +30,11 @@ pub fn modules() -> &'static [(&'static str, &'static str)] {
     &SORTED
 }
 
+/// Returns the paths of the modules, whose verbs a playbook can call without a `use`.
+pub(crate) fn module_names() -> Vec<&'static str> {
+    modules().iter().map(|(name, _)| *name).collect()
+}
+
 /// Returns the source text of a module, such as `std/node`.
 pub fn module(path: &str) -> Option<&'static str> {
     modules().iter().find(|(name, _)| *name == path).map(|(_, text)| *text)

@@ -89,7 +89,7 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
     }
 
     fn shipped(&self) -> Vec<&'static str> {
-        crate::library::modules().iter().map(|(name, _)| *name).collect()
+        crate::library::module_names()
     }
 
     fn usual_playbook(&self) -> Option<&'static str> {

@@ -60,7 +60,54 @@ impl Loader for StoredFiles<'_> {
         self.0.other_paths.get(path).map_or(path, String::as_str).to_string()
     }
 
+    fn shipped(&self) -> Vec<&'static str> {
+        crate::library::module_names()
+    }
+
     fn extensions(&self) -> &[String] {
         &self.0.extensions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn every_playbook_in_the_manual_is_reloaded_unchanged() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let mut pages = Vec::new();
+        for folder in ["", "docs", "dsl"] {
+            let files = fs::read_dir(root.join(folder)).unwrap().map(|entry| entry.unwrap().path());
+            pages.extend(files.filter(|file| file.extension().is_some_and(|ending| ending == "md")));
+        }
+
+        let mut count = 0;
+        for page in pages {
+            for block in fs::read_to_string(&page).unwrap().split("```kup\n").skip(1) {
+                let text = block.split("```").next().unwrap();
+                let lines = text.lines().filter(|line| !line.starts_with("use std/"));
+                let without_imports = Vec::from_iter(lines).join("\n");
+
+                for text in [text, &without_imports] {
+                    let checked = compile::check(Path::new("example.kup"), text, &[]);
+                    let is_playbook = text.lines().any(|line| line.starts_with("playbook "));
+                    let Some(program) = checked.program.filter(|_| is_playbook) else { continue };
+                    let stored = to_store(&checked.sources, &RunOptions::default()).unwrap();
+
+                    let reloaded = check_any(&stored.root, &StoredFiles(&stored), stdlib::PRELUDE).program;
+                    assert!(
+                        format!("{reloaded:?}") == format!("{:?}", Some(program)),
+                        "{}: {text}",
+                        page.display()
+                    );
+                    count += 1;
+                }
+            }
+        }
+        assert!(count >= 10, "only {count} examples");
     }
 }
