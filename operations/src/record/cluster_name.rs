@@ -4,6 +4,7 @@ use std::fmt;
 
 use engine::inventory::Inventory;
 use runtime::address::Address;
+use runtime::journal::Header;
 use runtime::real;
 use serde::{Deserialize, Serialize};
 
@@ -27,6 +28,11 @@ impl ClusterName {
     pub(crate) fn of(cluster: &real::Cluster) -> ClusterName {
         let server = Address(&cluster.server).without_login();
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
+    }
+
+    /// Returns the name that a real run has recorded.
+    pub(super) fn of_run(header: &Header) -> ClusterName {
+        ClusterName { name: header.cluster_name.clone(), server: header.server.clone(), simulated: false }
     }
 
     /// Returns the kubeconfig context, if kup reached the cluster through one.

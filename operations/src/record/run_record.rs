@@ -155,12 +155,7 @@ impl RunRecord {
 
     /// Returns the name of the cluster.
     pub fn cluster(&self) -> ClusterName {
-        let header = &self.recorded.header;
-        ClusterName {
-            name: header.cluster_name.clone(),
-            server: header.server.clone(),
-            simulated: self.is_simulated(),
-        }
+        ClusterName { simulated: self.is_simulated(), ..ClusterName::of_run(&self.recorded.header) }
     }
 
     /// Returns the line that names the cluster.

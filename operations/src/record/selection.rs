@@ -1,5 +1,6 @@
 //! Selects the run that a command acts on. Without an ID, this is the latest run on the cluster that `--context` or
-//! `--kubeconfig` names. If the command names no cluster, it is the latest run of all, but a change must be unambiguous.
+//! `--kubeconfig` names. If the command names no cluster, it is the latest run of all, but a change must be unambiguous. The
+//! same holds among the contexts of a kubeconfig, if the command names none of them.
 //! A values file without a context stands for the cluster of the runs that were started with it.
 
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use crate::options::GlobalOptions;
 use crate::options::sim::has_simulation;
 use crate::options::stored::{StoredOptions, has_values_file, load_run_options};
 use crate::record::cluster_identity::{has_given_options, identify, real_runs};
+use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::successor;
 use crate::record::open_runs;
 use crate::record::run_record::{RunRecord, SIMULATED};
@@ -87,7 +89,7 @@ impl RunRecord {
                 }
                 match selecting_file(cx) {
                     Some(file) => last_of_file(cx, &store, file)?,
-                    None if names_cluster(cx) => last_on_named_cluster(cx, &store)?,
+                    None if names_cluster(cx) => last_on_named_cluster(cx, &store, true)?,
                     None => store.open(None)?,
                 }
             }
@@ -171,7 +173,16 @@ impl RunRecord {
                 .hint("for the selected cluster, add `--kubeconfig \"$KUBECONFIG\"`"));
         }
 
-        let others = if is_narrowed(cx) { Vec::new() } else { last.open_elsewhere(cx) };
+        let mut others = if selecting_file(cx).is_some() { Vec::new() } else { last.open_elsewhere(cx) };
+        if names_cluster(cx) {
+            others.retain(|other| is_of_other_context(cx, &other.folder, &other.recorded.header));
+            if is_of_other_context(cx, &last.folder, &last.recorded.header) {
+                let current = RunRecord::load(cx, last_on_named_cluster(cx, &cx.store()?, false)?)?;
+                if current.machines() != last.machines() {
+                    others.push(current);
+                }
+            }
+        }
         if others.is_empty() {
             return Ok(last);
         }
@@ -193,7 +204,7 @@ impl RunRecord {
         let current = StoredOptions::new(&cx.global).global.kubeconfig;
         let is_switched =
             stored.is_kubeconfig_of_environment && current.is_some() && current != stored.global.kubeconfig;
-        is_switched && !self.is_in_other_context(cx) && identify(cx) != Some(own)
+        is_switched && !is_in_other_context(cx, &self.recorded.header) && identify(cx) != Some(own)
     }
 
     /// Fails if the command names a cluster, and the run belongs to another one.
@@ -209,7 +220,7 @@ impl RunRecord {
         }
 
         let Machines::Cluster(own) = self.machines() else { return Ok(()) };
-        if !names_cluster(cx) || self.is_in_other_context(cx) {
+        if !names_cluster(cx) || is_in_other_context(cx, &self.recorded.header) {
             return Ok(());
         }
         match identify(cx) {
@@ -219,14 +230,6 @@ impl RunRecord {
             None => cx.report(Notice::ClusterUnverified { cluster: &self.cluster().to_string() }),
         }
         Ok(())
-    }
-
-    /// Returns whether the command names only a kubeconfig, which has the run's context besides its current one.
-    fn is_in_other_context(&self, cx: &Context) -> bool {
-        let cluster = self.cluster();
-        let current = cx.global.connection();
-        let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
-        current.context.is_none() && cluster.is_selected_by(&own) && !cluster.is_selected_by(&current)
     }
 
     /// Returns the error for a command whose options select another cluster than that of the run.
@@ -316,6 +319,20 @@ fn names_cluster(cx: &Context) -> bool {
     journal.is_none() && (context.is_some() || (kubeconfig.is_some() && !real_runs(cx).is_empty()))
 }
 
+/// Returns whether the command names no context, and its kubeconfig has that of a run besides the current one.
+fn is_in_other_context(cx: &Context, header: &Header) -> bool {
+    let cluster = ClusterName::of_run(header);
+    let current = cx.global.connection();
+    let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
+    current.context.is_none() && cluster.is_selected_by(&own) && !cluster.is_selected_by(&current)
+}
+
+/// Returns whether the user may mean a run in another context. A values file cannot mean the runs of other files.
+fn is_of_other_context(cx: &Context, folder: &RunDir, header: &Header) -> bool {
+    cx.global.values.as_deref().is_none_or(|file| has_values_file(folder, file))
+        && is_in_other_context(cx, header)
+}
+
 /// Returns the values file, if nothing else selects the cluster.
 fn selecting_file(cx: &Context) -> Option<&Path> {
     cx.global.values.as_deref().filter(|_| cx.global.journal.is_none() && !names_cluster(cx))
@@ -392,9 +409,13 @@ fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
     last.ok_or_else(|| unclear("no run was started with it"))
 }
 
-fn last_on_named_cluster(cx: &Context, store: &Store) -> Result<RunDir> {
+fn last_on_named_cluster(cx: &Context, store: &Store, in_any_context: bool) -> Result<RunDir> {
     let named = identify(cx);
-    let is_candidate = |folder: &RunDir| is_on_named_cluster(cx, named.as_deref(), folder);
+    let is_candidate = |folder: &RunDir| {
+        is_on_named_cluster(cx, named.as_deref(), folder)
+            || (in_any_context
+                && folder.header().is_ok_and(|header| is_of_other_context(cx, folder, &header)))
+    };
 
     let Some(last) = store.begun()?.iter().filter_map(|run| store.get(run)).rfind(is_candidate) else {
         return Err(no_run(cx, named.is_some()));

@@ -103,6 +103,27 @@ fn an_ambiguous_or_contradictory_command_changes_nothing() {
 }
 
 #[test]
+fn a_kubeconfig_without_a_context_does_not_choose_between_its_clusters() {
+    let (kup, apis, [prod, staging]) = two_clusters();
+    let kup = kup.with("only-prod", kubeconfig(&[("prod", &apis[0])]));
+    kup.run("status --kubeconfig both").exits(0).prints(&staging);
+    kup.run("status --kubeconfig only-prod").exits(0).prints(&prod);
+    for command in CHANGES {
+        kup.run(&format!("{command} --kubeconfig both")).exits(2).says(&prod).says(&staging);
+    }
+
+    // The latest run is in the current context now, but the other one is still open.
+    let kup = kup.with("ready", "");
+    let finished = id(&kup.run("run x.kup --yes --context prod").exits(0));
+    kup.run("rollback --yes --kubeconfig both").exits(2).says(&finished).says(&staging);
+
+    kup.run("abort --why x --yes --kubeconfig both --context staging").exits(0);
+    fs::remove_file(kup.path("ready")).unwrap();
+    let latest = start(&kup, "--kubeconfig both");
+    kup.run("pause --kubeconfig both").exits(0).says(&latest);
+}
+
+#[test]
 fn a_failed_run_that_was_repeated_is_no_longer_a_candidate() {
     let (kup, _apis, _) = two_clusters();
     let kup = kup.with("ready", "");
