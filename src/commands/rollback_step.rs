@@ -4,6 +4,7 @@ use engine::plan::StepId;
 use engine::scheduler::{Input, StepState};
 use operations::identity::whoami;
 use operations::record::control_socket::Request;
+use operations::record::later_runs::LaterRuns;
 use operations::record::run_record::RunRecord;
 use operations::run::decision::reason;
 use operations::run::launch::{self, Claim};
@@ -32,6 +33,7 @@ pub(crate) fn rollback_step(
         return Ok(Exit::Done);
     }
     step_must_have_way_back(&saved, step)?;
+    LaterRuns::of(&cli.context, &saved).must_allow_undo(step)?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
     console.confirm(yes, &format!("Undo only `{text}` in {}?", saved.in_question()))?;

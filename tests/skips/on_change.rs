@@ -102,6 +102,25 @@ fn a_new_run_makes_up_for_the_restart_of_an_aborted_one() {
 }
 
 #[test]
+fn an_adopted_change_is_rolled_back_only_by_the_run_that_adopted_it() {
+    let id = |run: &Run| run.kup.run("status --json").json()[0]["run"].as_str().unwrap().to_string();
+    for (edit, next_edit, exit) in [(FILE, FILE, 4), (LABEL, LABEL, 4), (FILE, LABEL, 0)] {
+        let aborted = run(&restart_after(edit, FAILS), "", 3);
+        aborted.kup.run("abort --why typo --yes").exits(0);
+        let first = id(&aborted);
+        let next = next_run(aborted, &restart_after(next_edit, ""), 0);
+        let second = id(&next);
+
+        let ran = next.kup.run(&format!("rollback {first} --yes")).exits(exit);
+        if exit == 4 {
+            ran.says("adopted its change").says(&format!("`kup rollback {second}`"));
+            next.kup.run(&format!("rollback {first} --node w1 --yes")).exits(4);
+            next.kup.run(&format!("rollback {second} --yes")).exits(0);
+        }
+    }
+}
+
+#[test]
 fn an_undone_change_is_not_pending() {
     let undone = run(&restart_after(LABEL, FAILS), "", 3);
     undone.kup.run("rollback --yes").exits(0);

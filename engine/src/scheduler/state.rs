@@ -226,7 +226,7 @@ pub struct StepRecord {
     /// changed something.
     pub undo_state: Option<Value>,
     /// The changes of unfinished runs that the step has taken over.
-    pub(super) adopted: Vec<UnfinishedChange>,
+    pub adopted: Vec<UnfinishedChange>,
     /// The minor version before the first change, if the state that the step has found is a version.
     pub(super) minor_before: Option<u32>,
     /// Whether the step changed something.

@@ -1,7 +1,8 @@
 //! The runs that have changed the cluster of a run since its start. Most of them are repairs, after which the run can continue.
 //! One that has changed the versions on which the run depends has overtaken it: the journal no longer describes the cluster.
+//! The same holds for the rollback of a change that a later run has adopted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Effect;
 use dsl::value::Version;
@@ -27,6 +28,9 @@ use crate::{Context, Error, Exit, Result, one_line};
 /// The most workers that a note names. All annotations of an object together have 256 KiB.
 const MAX_WORKERS: usize = 100;
 
+/// The most adopted steps that a note lists for one run. A full list stands for all of its steps.
+const MAX_ADOPTED: usize = 200;
+
 /// The longest title in a note, in characters.
 const MAX_TITLE: usize = 200;
 
@@ -51,6 +55,9 @@ pub struct ChangingRun {
     /// The control plane nodes that it has deleted, usually to replace their machines.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deleted_servers: Vec<String>,
+    /// The unfinished runs whose changes it has adopted, each with the positions of those steps.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    adopted: BTreeMap<String, BTreeSet<u32>>,
     /// The version to which it has brought the whole cluster, if it is an upgrade and is done.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reached: Option<Version>,
@@ -74,7 +81,7 @@ impl ChangingRun {
         if saved.outcome() == Some(Outcome::Compensated) {
             return None;
         }
-        let is_change = |(_, event): &(u64, Event)| matches!(event, Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } if counts(saved.plan().step(*step)));
+        let is_change = |(_, event): &(u64, Event)| matches!(event, Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } if counts_in(saved, *step));
         let last = saved.recorded.events.iter().rposition(is_change)?;
         let time = saved.recorded.time(last).unwrap_or(start_time(saved) + saved.recorded.events[last].0);
         ChangingRun::with_steps(saved, time, |id| has_changed(saved, id))
@@ -88,7 +95,7 @@ impl ChangingRun {
 
     fn with_steps(saved: &RunRecord, time: u64, is_chosen: impl Fn(StepId) -> bool) -> Option<ChangingRun> {
         let steps: Vec<StepId> =
-            saved.plan().ids().filter(|id| counts(saved.plan().step(*id)) && is_chosen(*id)).collect();
+            saved.plan().ids().filter(|id| counts_in(saved, *id) && is_chosen(*id)).collect();
         if steps.is_empty() {
             return None;
         }
@@ -109,6 +116,7 @@ impl ChangingRun {
             workers: workers.into_iter().map(str::to_string).collect(),
             has_more_workers,
             deleted_servers,
+            adopted: adoptions(saved),
             reached: saved.target().filter(|_| has_all_nodes(saved)).cloned(),
             is_open: !saved.has_ended(),
         })
@@ -144,6 +152,8 @@ impl ChangingRun {
 /// The runs that have changed the cluster of a run since its start.
 pub struct LaterRuns<'r> {
     saved: &'r RunRecord,
+    /// The name by which an adoption refers to the run.
+    name: String,
     /// These runs, the last one first.
     pub all: Vec<ChangingRun>,
 }
@@ -167,11 +177,48 @@ impl<'r> LaterRuns<'r> {
 
         all.sort_by_key(|other| other.time);
         all.reverse();
-        LaterRuns { saved, all }
+        LaterRuns { saved, name: saved.name_on_nodes(), all }
     }
 
     /// Returns the last run that has overtaken this one, for a command that moves it in a direction.
     pub fn overtaken_by(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+        self.changed_versions(direction).or_else(|| self.adopter(direction))
+    }
+
+    /// Returns the last run that has adopted a change that a command would undo.
+    fn adopter(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+        let Direction::Back(node) = direction else { return None };
+        let plan = self.saved.plan();
+        let steps = plan.ids().filter(|id| node.is_none() || plan.subject(*id) == node);
+        steps.filter(|id| has_changed(self.saved, *id)).find_map(|id| self.adopter_of(id))
+    }
+
+    fn adopter_of(&self, id: StepId) -> Option<&ChangingRun> {
+        self.all.iter().find(|later| {
+            let steps = later.adopted.get(&self.name);
+            steps.is_some_and(|steps| steps.contains(&id.0) || steps.len() >= MAX_ADOPTED)
+        })
+    }
+
+    /// Fails if a later run has adopted the change of a step.
+    pub fn must_allow_undo(&self, id: StepId) -> Result<()> {
+        self.adopter_of(id).map_or(Ok(()), |later| Err(self.adoption_error(later)))
+    }
+
+    fn adoption_error(&self, later: &ChangingRun) -> Error {
+        let message = format!(
+            "run {} is superseded, because a later run adopted its change: {}",
+            self.saved.id(),
+            later.text()
+        );
+        let command = self.saved.options.complete(&format!("kup rollback {}", one_line(&later.run)));
+        Error::new(Exit::Blocked, message)
+            .hint("nothing was changed")
+            .hint(format!("roll back that run first, which also undoes the adopted change: `{command}`"))
+    }
+
+    /// Returns the last run that has changed the versions on which a command depends.
+    fn changed_versions(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
         let own = self.own_subjects(direction);
         if own.is_empty() {
             return None;
@@ -250,7 +297,9 @@ impl<'r> LaterRuns<'r> {
             let hint = "to downgrade to a specific version, see `kup doc roll-back`";
             return Err(Error::new(Exit::Blocked, message).hint("nothing was changed").hint(hint));
         }
-        let Some(later) = self.overtaken_by(direction) else { return Ok(()) };
+        let Some(later) = self.changed_versions(direction) else {
+            return self.adopter(direction).map_or(Ok(()), |later| Err(self.adoption_error(later)));
+        };
         let message = format!("run {} is superseded: {}", self.saved.id(), later.text());
         let mut error = Error::new(Exit::Blocked, message).hint("nothing was changed");
 
@@ -382,9 +431,13 @@ pub(crate) fn successor(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
 
 /// Returns the other runs on this machine that may have worked on the same cluster since a run has started.
 fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
-    // Hosts without a cluster have no identity, so kup cannot know whether another run means the same ones.
     let cluster = &saved.stored.inventory.cluster;
-    let Some(store) = cx.store().ok().filter(|_| !cluster.is_empty()) else { return Vec::new() };
+    let Ok(store) = cx.store() else { return Vec::new() };
+    // Hosts without a cluster have no identity, so only an adoption shows that another run means the same ones.
+    let is_on_same = |other: &RunRecord| {
+        other.stored.inventory.cluster == *cluster
+            && (!cluster.is_empty() || adoptions(other).contains_key(saved.id()))
+    };
     let simulation = first_run(&saved.folder);
 
     let mut found = Vec::new();
@@ -404,7 +457,7 @@ fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
             let other = RunRecord::load(cx, folder)
                 .inspect_err(|error| tracing::warn!(run, ?error, "unreadable run"))
                 .ok();
-            found.extend(other.filter(|other| other.stored.inventory.cluster == *cluster));
+            found.extend(other.filter(is_on_same));
         }
     }
     found
@@ -434,6 +487,26 @@ pub(crate) fn counts(step: &Step) -> bool {
     // A change of the cluster without a claim can be a mere test, such as that of `std/validate`.
     let has_claim = step.ensures.iter().any(|claim| claim.name != Name::Changed);
     step.touches_cluster() && !step.only_downloads() && (step.effect != Effect::ChangesCluster || has_claim)
+}
+
+/// Does the same as [`counts`] for a step of a run. An adoption always counts.
+fn counts_in(saved: &RunRecord, id: StepId) -> bool {
+    counts(saved.plan().step(id)) || !saved.state().step(id).adopted.is_empty()
+}
+
+/// Returns the changes of other runs that a run has adopted. Its rollback gives them up, because it may need those runs' undos.
+fn adoptions(saved: &RunRecord) -> BTreeMap<String, BTreeSet<u32>> {
+    let mut all: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
+    let state = saved.state();
+    for id in saved.plan().ids().filter(|id| !state.rollback_started && has_changed(saved, *id)) {
+        for change in &state.step(id).adopted {
+            let steps = all.entry(change.run.clone()).or_default();
+            if steps.len() < MAX_ADOPTED {
+                steps.insert(change.position);
+            }
+        }
+    }
+    all
 }
 
 /// Returns whether a step has begun its work, and was not undone.

@@ -19,3 +19,4 @@ pub mod state;
 pub(crate) mod stored_playbook;
 pub mod summary;
 pub mod time_spent;
+pub(crate) mod turns;

@@ -16,13 +16,13 @@ use runtime::lock::Lock;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
-use serde::{Deserialize, Serialize};
 
 use super::{Simulation, other_run};
 use crate::environment::secrets;
 use crate::identity::lock_owner;
 use crate::options::sim::SIMULATION_FILE;
-use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::record::run_record::RunRecord;
+use crate::record::turns::{self, Turn, name};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
@@ -38,19 +38,6 @@ pub(super) struct History {
     pub(super) first: RunDir,
     /// The file of the first run, while this process has locked it.
     locked: Mutex<Option<File>>,
-}
-
-/// The time from the start or continuation of a run until another run works on the cluster, or a person repairs a node. Each
-/// turn but the first is a line in the file of the first run.
-#[derive(Serialize, Deserialize)]
-struct Turn {
-    #[serde(rename = "turn")]
-    run: String,
-    /// The number of events that the run had before.
-    from: usize,
-    /// The node that a person has repaired before the turn.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    repair: Option<String>,
 }
 
 impl History {
@@ -88,13 +75,7 @@ impl History {
     }
 
     fn turns(&self) -> Result<Vec<Turn>> {
-        let text = std::fs::read_to_string(self.first.path().join(SIMULATION_FILE))
-            .map_err(|e| self.error("read", &e))?;
-        // kup 0.1.0 wrote other lines, which are not needed.
-        let lines = text.lines().filter(|line| line.starts_with("{\"turn\""));
-        let later = lines.map(|line| serde_json::from_str(line).map_err(|e| self.error("read", &e.into())));
-        let first = Turn { run: self.first.run().to_string(), from: 0, repair: None };
-        [Ok(first)].into_iter().chain(later).collect()
+        turns::read(&self.first).map_err(|e| self.error("read", &e))
     }
 
     /// Notes that a run works on the cluster from now on. Returns its name on the nodes. The cluster must be locked.
@@ -219,14 +200,6 @@ impl Simulation {
     /// Returns the name that the next new run has on the nodes, and in the names of its files.
     pub(crate) fn name_of_next_run(&self) -> String {
         name(&self.history.get().and_then(|history| history.turns().ok()).unwrap_or_default(), "")
-    }
-}
-
-/// Returns the name of a run on the nodes. It does not contain the ID, so that the same seed gives the same journal.
-fn name(turns: &[Turn], run: &str) -> String {
-    match turns.iter().take_while(|turn| turn.run != run).filter(|turn| turn.repair.is_none()).count() {
-        0 => SIMULATED.to_string(),
-        index => format!("{SIMULATED}-{}", index + 1),
     }
 }
 
