@@ -16,6 +16,10 @@ pub enum Obstacle {
     },
     /// ssh has not seen the key of the host or of its bastion before. Only a person can trust it.
     UnknownKey,
+    /// ssh has not seen the host's key, and its configuration discards new keys.
+    DiscardedKey,
+    /// The login shell is csh or tcsh. Their quotes end at a line break, so they would execute lines of data.
+    CShell,
     /// The host or its bastion has another key than the one that ssh knows.
     ChangedKey {
         /// The command that removes the old key.
@@ -31,7 +35,11 @@ impl Obstacle {
     pub fn is_refusal(&self) -> bool {
         match self {
             Obstacle::NoAnswer | Obstacle::UnknownName => false,
-            Obstacle::Login { .. } | Obstacle::UnknownKey | Obstacle::ChangedKey { .. } => true,
+            Obstacle::Login { .. }
+            | Obstacle::UnknownKey
+            | Obstacle::DiscardedKey
+            | Obstacle::CShell
+            | Obstacle::ChangedKey { .. } => true,
         }
     }
 }
@@ -66,6 +74,14 @@ fn hint(obstacle: &Obstacle, commands: &[&str]) -> String {
         Obstacle::UnknownKey => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");
             format!("connect once and verify the host key fingerprint: `{connect}`")
+        }
+        Obstacle::DiscardedKey => format!(
+            "kup always verifies host keys, so set `UserKnownHostsFile` to a real file in your SSH config; then {}",
+            hint(&Obstacle::UnknownKey, commands)
+        ),
+        Obstacle::CShell => {
+            let change = for_each(commands, "ssh -t", " chsh -s /bin/bash");
+            format!("use another SSH user, or change this one's login shell: `{change}`")
         }
         Obstacle::ChangedKey { forget } => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");

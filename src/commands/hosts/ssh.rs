@@ -36,9 +36,12 @@ impl Login {
             let words = shlex::split(&get(&[name])?.unwrap_or_default());
             let words = words.ok_or(format!("unclosed quote in `{name}`"))?;
             for option in login.add_options(words) {
-                notes.insert(format!(
-                    "`{option}` in `{name}` is not copied; if you need it, add it to your SSH config"
-                ));
+                let advice = match option.to_lowercase().as_str() {
+                    "stricthostkeychecking" => "kup always verifies host keys",
+                    "userknownhostsfile" => "if it is a real file, add it to your SSH config",
+                    _ => "if you need it, add it to your SSH config",
+                };
+                notes.insert(format!("`{option}` in `{name}` is not copied; {advice}"));
             }
         }
         // ssh prefers the user of an option to the one in `ops@w1`.

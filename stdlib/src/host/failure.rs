@@ -129,9 +129,10 @@ pub fn shell(error: &ShellError) -> Failure {
                     Failure::transient(text).blaming(Culprit::node(host).down())
                 }
                 Obstacle::Login { .. } => Failure::transient(text).blaming(Culprit::node(host)),
-                Obstacle::UnknownKey | Obstacle::ChangedKey { .. } => {
-                    Failure::last(text).blaming(Culprit::node(host).lasting())
-                }
+                Obstacle::UnknownKey
+                | Obstacle::DiscardedKey
+                | Obstacle::CShell
+                | Obstacle::ChangedKey { .. } => Failure::last(text).blaming(Culprit::node(host).lasting()),
             };
             let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
             Failure { unreachable: true, ..failure.with_hint(hint) }

@@ -70,7 +70,8 @@ fn an_option_replaces_the_stored_one_once_it_has_worked() {
 #[test]
 fn a_refused_host_key_or_login_on_one_node_stops_each_command_before_its_first_change() {
     for (setting, reason) in [
-        ("UserKnownHostsFile /dev/null", "Host key verification failed"),
+        ("UserKnownHostsFile /dev/null", "set `UserKnownHostsFile` to a real file"),
+        ("UserKnownHostsFile ssh/empty", "hint: connect once"),
         ("User nobody-at-all", "Permission denied"),
     ] {
         let Some((kup, _hosts)) = paused() else { return };
@@ -209,4 +210,18 @@ fn a_path_that_another_machine_has_stored_is_only_named() {
     assert_eq!(api.came().len(), requests);
     kup.run("resume --yes --kubeconfig config").exits(3);
     kup.with("ready", "").run("resume --yes").exits(0);
+}
+
+#[test]
+fn a_csh_login_is_refused_before_the_first_change() {
+    for (shell, exit) in [("/bin/tcsh", 8), ("/usr/bin/bsd-csh", 8), ("/usr/bin/zsh", 3)] {
+        let kup = with_playbook(Kup::new(), "app.kup", TWICE);
+        let login = format!("SHELL={shell} sh -c \"$SSH_ORIGINAL_COMMAND\"");
+        let Some(_hosts) = Hosts::start_with(&kup, &["a", "b"], Some(&login)) else { return };
+
+        let ran = kup.run(&format!("run app.kup --yes {OPTIONS}")).exits(exit);
+
+        assert_eq!(ran.stderr.contains("chsh -s /bin/bash"), exit == 8, "{}", ran.stderr);
+        assert_eq!(kup.path("one-a").exists(), exit == 3);
+    }
 }

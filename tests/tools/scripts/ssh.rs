@@ -8,7 +8,6 @@ const COLLECT: &str = "runtime/src/real/ssh/collect.sh";
 
 #[test]
 fn a_command_keeps_its_exit_code_and_a_signal_becomes_one() {
-    assert!(!script(FRAME).contains(['\n', '!']), "tcsh cannot pass it on");
     for sh in shells() {
         for (line, code) in [("echo x", 0), ("echo x; exit 3", 3), ("echo x; kill -9 $$", 137)] {
             assert_eq!(sh.run(&script(FENCE), &["run/fence", "1", "sh", "-c", line]).result(), (code, "x\n"));

@@ -199,6 +199,13 @@ fn jump_arguments(jump: &str) -> Vec<String> {
     options.chain([host.replace(['[', ']'], "")]).collect()
 }
 
+/// Returns whether ssh would not keep a host's key, as with `UserKnownHostsFile /dev/null`. It writes to the first file.
+pub(super) async fn discards_keys(host: &str, config: Option<&Path>) -> bool {
+    let settings = settings(&[host.to_string()], config).await.unwrap_or_default();
+    let files = settings.lines().find_map(|line| line.strip_prefix("userknownhostsfile "));
+    matches!(files.and_then(|files| files.split(' ').next()), Some("/dev/null" | "none"))
+}
+
 /// Returns the settings that ssh has for a host.
 async fn settings(host: &[String], config: Option<&Path>) -> Option<String> {
     let mut ssh = Command::new("ssh");

@@ -29,6 +29,8 @@ pub(super) struct Connection {
     pub(super) master: Arc<ControlMaster>,
     /// Whether the login user is root, or the reason why this is unknown, as on Windows.
     pub(super) is_root: Result<bool, String>,
+    /// The login's `$SHELL`; empty if it is unknown.
+    pub(super) login_shell: String,
     /// The persistent shell while it is not in use. If there is none, the next command that can use it starts
     /// a new one.
     shell: Arc<Mutex<Option<PersistentShell>>>,
@@ -75,7 +77,13 @@ impl Connection {
     /// Creates a connection that assumes that the login user is not root.
     pub(super) fn new(master: ControlMaster, shell: Option<PersistentShell>) -> Connection {
         let shell = Arc::new(Mutex::new(shell));
-        Connection { master: Arc::new(master), is_root: Ok(false), shell, root_shell: Arc::default() }
+        Connection {
+            master: Arc::new(master),
+            is_root: Ok(false),
+            login_shell: String::new(),
+            shell,
+            root_shell: Arc::default(),
+        }
     }
 
     /// Returns whether the connection still works. An idle persistent shell shows this without a round trip.

@@ -272,11 +272,20 @@ impl SshShell {
         }
         match connected {
             Ok(Err(said)) => {
-                let why = bastion::refusal(&said, Address(&self.name).host());
+                let mut why = bastion::refusal(&said, Address(&self.name).host());
+                if why.0 == Obstacle::UnknownKey && bastion::discards_keys(&self.name, config).await {
+                    why.0 = Obstacle::DiscardedKey;
+                }
                 if bastion::is_refused(&said) {
                     login.refused(why.clone()).await;
                 }
                 Err(self.not_connected(why))
+            }
+            Ok(Ok((connection, _))) if connection.login_shell.ends_with("csh") => {
+                let reason =
+                    format!("the login shell is {}, which kup does not support", connection.login_shell);
+                login.refused((Obstacle::CShell, reason.clone())).await;
+                Err(self.not_connected((Obstacle::CShell, reason)))
             }
             Ok(Ok(connected)) => Ok(connected),
             Err(_) => Err(self.unreachable(format!(
@@ -412,6 +421,7 @@ async fn connect(
     if let Some((master, greeting)) = connected {
         let mut connection = Connection::new(master, Some(greeting.shell));
         connection.is_root = Ok(greeting.user == "0");
+        connection.login_shell = greeting.login_shell;
         return Ok((connection, greeting.first));
     }
     // There is no POSIX shell, so this may be Windows.

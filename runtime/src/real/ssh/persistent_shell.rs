@@ -41,10 +41,11 @@ pub(super) struct PersistentShell {
 /// The exit code of a command, its output, and its errors.
 pub(super) type RawOutput = (i32, Vec<u8>, Vec<u8>);
 
-/// A shell that has just started, the id of its user, and the answer to the command that was sent along.
+/// A shell that has just started, the id and the login shell of its user, and the answer to the command that was sent along.
 pub(super) struct Greeting {
     pub(super) shell: PersistentShell,
     pub(super) user: String,
+    pub(super) login_shell: String,
     pub(super) first: Option<RawOutput>,
 }
 
@@ -91,14 +92,15 @@ impl PersistentShell {
             PersistentShell { stdin: Box::new(stdin), stdout: Box::new(stdout), mark, _channel: channel };
         let mut said = shell.ask(&quote::greeting(&shell.mark, first)?).await?;
         // Ignore what the login has printed before.
-        let user = cut(&mut said, &quote::began(&shell.mark)).and_then(|mut said| {
-            let rest = cut(&mut said, "\n")?;
-            Some((String::from_utf8(said).ok().filter(|user| !user.is_empty())?, rest))
-        });
-        let (user, rest) =
-            user.ok_or_else(|| SshError::Lost("the shell did not report its user".to_string()))?;
+        let no_user = || SshError::Lost("the shell did not report its user".to_string());
+        let mut line = cut(&mut said, &quote::began(&shell.mark)).ok_or_else(no_user)?;
+        let rest = cut(&mut line, "\n").ok_or_else(no_user)?;
+        let line = String::from_utf8_lossy(&line);
+        let (user, login_shell) =
+            line.split_once(' ').filter(|(user, _)| !user.is_empty()).ok_or_else(no_user)?;
+
         let first = first.map(|_| shell.output(rest)).transpose()?;
-        Ok(Greeting { shell, user, first })
+        Ok(Greeting { shell, user: user.into(), login_shell: login_shell.into(), first })
     }
 
     /// Returns whether the shell is still waiting for a command: its output is open, and there is nothing to read.

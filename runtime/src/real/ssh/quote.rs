@@ -208,13 +208,13 @@ const PRINT: &str = include_str!("print.sh");
 const COLLECT: &str = include_str!("collect.sh");
 
 /// Returns the first lines for a persistent shell. From then on, its output is file descriptor 4. The shell
-/// prints the id of its user after [`began`], and the answer to `first`, both in one write. This answer ends
-/// like that of every command.
+/// prints its user's id and login shell after [`began`], and the answer to `first`, all in one write. This answer
+/// ends like that of every command.
 pub(super) fn greeting(mark: &str, first: Option<&Invocation>) -> Result<String, ShellError> {
     let nothing = || Ok(format!("printf '%s\\n{mark} end\\n' \"$said\"; said=\n"));
     let first = first.map_or_else(nothing, |first| first.persistent_line(mark))?;
     let definitions = code(&[COLLECT, ONCE, USER].concat());
-    let hello = format!("said='{}'${{user:-$(id -u)}}'\n'", began(mark));
+    let hello = format!("said='{}'${{user:-$(id -u)}}\" ${{SHELL-}}\"'\n'", began(mark));
     Ok(format!("exec 4>&1; export LC_ALL=C; unset LANGUAGE\n{definitions}\n{hello}\n{first}"))
 }
 
@@ -350,7 +350,10 @@ mod tests {
                 let said = match said.split_once(&began("M")) {
                     Some((_, answers)) => {
                         let (user, said) = answers.split_once('\n').unwrap();
-                        assert!(user.parse::<u32>().is_ok(), "{user}");
+                        assert!(
+                            user.split_once(' ').is_some_and(|(id, _)| id.parse::<u32>().is_ok()),
+                            "{user}"
+                        );
                         said.strip_suffix("\nM 0\n\nM errors\n\nM end\n").unwrap()
                     }
                     None => &said,
