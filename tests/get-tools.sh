@@ -34,7 +34,7 @@ from_conda() { # from_conda PACKAGE... FOLDER
 
 debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux procps iproute2 e2fsprogs jq gpg gpg-agent openssl
   python3 python3-venv neovim tmux prometheus prometheus-alertmanager etcd-server etcd-client
-  dnf dnf-plugins-core rpm createrepo-c sqv busybox-static curl docker-registry skopeo ansible-core)
+  dnf dnf-plugins-core rpm createrepo-c sqv busybox-static curl docker-registry skopeo ansible-core iptables nftables)
 from_debian() {
   local package missing=()
   for package in "${debian_packages[@]}"; do

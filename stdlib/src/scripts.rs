@@ -34,6 +34,7 @@ scripts! {
     KEEP_CERTIFICATES: sh, "kup-keep-certificates", "kubeadm/upgrade/keep_certificates.sh";
     KUBELET: sh, "kup-kubelet", "inventory/kubelet.sh";
     LIST: sh, "kup-list", "leftovers/list.sh";
+    OPEN_PORT: sh, "kup-open-port", "node/service/open_port.sh";
     OWN_FLAGS: sh, "kup-own-flags", "kubeadm/own_flags.sh";
     POD_LOG: sh, "kup-pod-log", "host/pod_log.sh";
     PROCESSES: sh, "kup-processes", "inventory/processes.sh";

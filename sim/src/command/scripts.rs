@@ -43,6 +43,11 @@ pub(super) async fn run(
             Ok(sh::run(Machine::Node(process), &code, &[], command).await?)
         }
         ("kup-list", folders) => Ok(list(process, folders, command)),
+        // The simulated nodes have no firewall, so only the unit remains.
+        ("kup-open-port", [unit, ..]) => {
+            process.on(|n| n.units.shift_remove(*unit)).inspect(|unit| unit.task.abort());
+            Ok(success(""))
+        }
         // The simulated kubeadm has no dry run, so kup uses its table.
         ("kup-own-flags", _) => Ok(failure(1, "")),
         ("kup-pod-log", [pod]) => {

@@ -1,13 +1,12 @@
 //! Takes an API server out of its load balancer for a restart. A load balancer notices a stopped server only at its next
 //! check. Until then, the server drops the connections that it has just accepted, and after its start it answers before it
 //! is ready. So the host refuses new connections during this time, and the load balancer tries another server.
-//!
-//! The rule of the firewall belongs to a transient unit, which ends by itself. So it also disappears if kup crashes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::components::component::{SERVER, State, server_port};
-use crate::node::service::closed_port::UNIT;
+use crate::node::service::firewall::{self, Rule};
 use crate::node::service::others;
 use crate::verb::*;
 
@@ -61,19 +60,15 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
     let only_to = bound.map(|address| format!("-d {address} ")).unwrap_or_default();
     // Each family has its own program. Without an address, a server advertises one in the family of its `--bind-address`.
     let reached_at = bound.or(address("advertise-address")).or(address("bind-address"));
-    let program = if reached_at.is_some_and(|address| address.is_ipv6()) { "ip6tables" } else { "iptables" };
 
     if others::in_service(cx, host).await.is_empty() {
         return Ok(());
     }
 
-    let rule =
-        format!("INPUT ! -i lo {only_to}-p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
-    let add = format!("ExecStartPre=/usr/bin/env {program} -w -I {rule}");
-    let delete = format!("ExecStopPost=/usr/bin/env {program} -w -D {rule}");
-    let unit = format!("--unit={UNIT}");
-    let argv = ["systemd-run", &unit, "--collect", "-p", &add, "-p", &delete, "-q", "--", "sleep", LONGEST];
-    if host.run(Command::change(argv)).await?.ok() {
+    let packets = format!("! -i lo {only_to}-p tcp --syn --dport {port}");
+    let rules = BTreeSet::from([Rule { binary: firewall::binary(reached_at), parent: "INPUT", packets }]);
+    let main = ["sleep", LONGEST].map(String::from);
+    if firewall::start(host, &rules, &firewall::additions(&rules), &main).await? {
         cx.ports.clock.sleep(LAST_REQUESTS).await;
     }
     Ok(())
@@ -81,15 +76,13 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
 
 /// Returns whether the port of an API server is closed.
 pub(super) async fn is_away(cx: &Context, host: &Host, component: &str) -> Result<bool> {
-    let is_active = Command::read(["systemctl", "is-active", &format!("{UNIT}.service")]);
-    Ok(has_other_server(cx, component) && host.run(is_active).await?.ok())
+    Ok(has_other_server(cx, component) && firewall::may_have_rules(host).await?)
 }
 
 /// Opens the port again, and gives the load balancer time to notice it.
 pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Result<()> {
     if has_other_server(cx, component) {
-        // The unit does not exist if the port is open.
-        host.run(Command::change(["systemctl", "stop", &format!("{UNIT}.service")])).await?;
+        firewall::remove(host).await?;
         cx.ports.clock.sleep(RETURN).await;
     }
     Ok(())
@@ -120,8 +113,11 @@ mod tests {
     #[tokio::test]
     async fn closes_the_port_unless_the_server_is_alone_or_ends_gracefully() {
         let (sent, warning) = restart(3, "--secure-port 6444").await;
-        assert!(sent.contains("iptables -w -I INPUT ! -i lo -p tcp --syn --dport 6444 -j REJECT"), "{sent}");
-        assert!(sent.contains("ExecStopPost=/usr/bin/env iptables -w -D INPUT"), "{sent}");
+        assert!(
+            sent.contains("iptables -w 5 -A KUP-CLOSED-PORT ! -i lo -p tcp --syn --dport 6444 -j REJECT"),
+            "{sent}"
+        );
+        assert!(sent.contains("iptables -w 5 -I INPUT -j KUP-CLOSED-PORT"), "{sent}");
         assert!(warning.unwrap().contains("install iptables"));
         assert_eq!(restart(1, "").await, (String::new(), None));
         assert_eq!(restart(3, "--shutdown-delay-duration=20s").await, (String::new(), None));
@@ -144,11 +140,11 @@ mod tests {
     #[tokio::test]
     async fn leaves_the_same_port_open_on_other_addresses() {
         let (sent, _) = restart(3, "--bind-address=192.0.2.11").await;
-        assert!(sent.contains("-I INPUT ! -i lo -d 192.0.2.11 -p tcp"), "{sent}");
+        assert!(sent.contains("! -i lo -d 192.0.2.11 -p tcp"), "{sent}");
         assert!(!restart(3, "--bind-address=0.0.0.0").await.0.contains(" -d "));
         let (sent, _) = restart(3, "--bind-address=2001:db8::11").await;
-        assert!(sent.contains("ip6tables -w -I INPUT ! -i lo -d 2001:db8::11 -p tcp"), "{sent}");
+        assert!(sent.contains("ip6tables -w 5 -A KUP-CLOSED-PORT ! -i lo -d 2001:db8::11 -p tcp"), "{sent}");
         let (sent, _) = restart(3, "--advertise-address=2001:db8::11").await;
-        assert!(sent.contains("ip6tables -w -D INPUT ! -i lo -p tcp"), "{sent}");
+        assert!(sent.contains("ip6tables -w 5 -A KUP-CLOSED-PORT ! -i lo -p tcp"), "{sent}");
     }
 }

@@ -74,7 +74,7 @@ fn a_rollback_restores_the_hard_way_and_no_server_restarts_with_an_open_port() {
         }
         assert_eq!(observer.broken(), [""; 0]);
         let kind = |line: &String| match line.as_str() {
-            "systemctl stop kup-closed-port.service" => Some("open"),
+            line if line.contains("kup-open-port") => Some("open"),
             line if line.contains("--dport 6443 -j REJECT") => Some("close"),
             line => (line.starts_with("systemctl restart") && line.ends_with("kube-apiserver"))
                 .then_some("restart"),

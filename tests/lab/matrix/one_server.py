@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 PATCHES = "/etc/kubernetes/patches"
 BAD_FLAG = "--no-such-flag"
-HAS_RULE = "(iptables -S OUTPUT; ip6tables -S OUTPUT) | grep kup-closed-port"
+HAS_RULE = "(nft list chain ip filter KUP-CLOSED-PORT; nft list chain ip6 filter KUP-CLOSED-PORT) 2> /dev/null | grep -i reject"
+# iptables cannot parse this native rule, so it deletes nothing below it.
+INSERT_RULE = "nft insert rule ip filter OUTPUT udp dport '{ 10, 11 }' meta mark set 1 comment other-program"
+DELETE_RULE = "nft delete rule ip filter OUTPUT handle $(nft -a list chain ip filter OUTPUT | awk '/other-program/ { print $NF }')"
 
 
 def on_server(cluster: Cluster, line: str) -> str:
@@ -32,7 +35,7 @@ def seconds_until(holds: Callable[[], object], limit: int, problem: str) -> int:
 
 
 class KillAtClosedPort:
-    """Kills kup as soon as the firewall rule exists."""
+    """Kills kup as soon as the firewall rule exists, and inserts another rule above it."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -46,6 +49,7 @@ class KillAtClosedPort:
     def kill(self, kup: subprocess.Popen) -> None:
         while kup.poll() is None and not on_server(self.cluster, HAS_RULE):
             time.sleep(0.5)
+        on_server(self.cluster, INSERT_RULE)
         kup.kill()
 
 
@@ -69,6 +73,7 @@ def leave_kubeadm_alone(trial: "Trial", part: str, longest_closed: int) -> str:
     trial.pauses.append("kup was killed")
 
     closed = seconds_until(lambda: not on_server(cluster, HAS_RULE), longest_closed, "the rule still exists")
+    cluster.on(cluster.planes[0], DELETE_RULE)
     trial.figures[part] = {"port_closed_seconds": closed}
     seconds_until(lambda: not on_server(cluster, "pgrep -x kubeadm"), 900, "kubeadm still runs")
     seconds_until(lambda: get(cluster, "/api/v1/namespaces/default"), 360, "the API is still down")

@@ -34,6 +34,8 @@ const PROGRAMS: &[(&str, &[&str], &str, Known)] = &[
     ("etcdctl", &["version"], "etcdctl version: ", Known::Only("3.4")),
     ("gpg", &["--version"], "(GnuPG) ", Known::Only("2.2")),
     ("gpg-agent", &["--version"], "", Known::All),
+    ("iptables", &["--version"], "iptables v", Known::Since("1.8")),
+    ("nft", &["--version"], "", Known::All),
     ("node", &["--version"], "v", Known::Since("18.0")),
     ("npm", &["--version"], "", Known::All),
     ("nvim", &["--version"], "NVIM v", Known::Only("0.7")),

@@ -6,6 +6,7 @@ mod certificates;
 mod closed_port;
 mod node_test;
 mod old_packages;
+mod open_port;
 mod ssh;
 mod verbs;
 

@@ -14,7 +14,7 @@ use crate::host::{pod_log, unit_log};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::warnings::KeepWarnings;
 use crate::kubeadm::{emulation, installer, set_version, warnings};
-use crate::node::service::closed_port::ClosedPort;
+use crate::node::service::closed_port::{self, ClosedPort};
 use crate::node::service::old_server::{self, OldServer};
 use crate::packages::files::{self, BySource};
 use crate::scripts;
@@ -285,9 +285,9 @@ impl Upgrade {
             Upgrade::Node => None,
         };
 
-        let handle = background::begin(cx, host, &command).await?;
+        let mut handle = background::begin(cx, host, &command).await?;
         if let Some(port) = port {
-            port.begin(host, &background::unit_name(cx, &handle)?).await;
+            handle = port.begin(host, &background::unit_name(cx, &handle)?, &handle).await;
         }
         let handle = old.map_or_else(|| handle.clone(), |old| old.add_to(&handle));
         Ok(background::started(cx, &handle, host, &what))
@@ -306,7 +306,9 @@ impl Upgrade {
             ));
         }
 
-        match background::poll(cx, host, handle, what).await {
+        let unit = background::poll(cx, host, handle, what).await;
+        let handle = &closed_port::verify_open(host, handle, matches!(unit, Ok(Unit::Ended(_)))).await?;
+        match unit {
             Ok(Unit::Ended(output)) if output.ok() => {
                 finish(cx, host).await?;
                 Ok(warnings::add(new_pods::poll(cx, host, handle, result).await?, warnings::of(cx, output)))

@@ -3,14 +3,16 @@
 //! kubernetes/kubernetes: pkg/kubelet/kubelet.go, `tryReconcileMirrorPods`.
 //!
 //! The rules match outgoing packets, so they also work if the kubelet uses a load balancer or a VIP, and affect no other host.
-//! A transient unit adds and deletes them without kup. This only saves time, so no failure here stops a step.
+//! They only save time, so only a failure to remove them stops a step.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use runtime::session::Session;
+use serde::Serialize;
 
 use super::address::{Endpoint, port_of};
+use super::firewall::{self, Rule};
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::MANIFESTS;
 use crate::components::settings;
@@ -18,9 +20,6 @@ use crate::host::flags;
 use crate::release::{RELEASES, numbers};
 use crate::scripts;
 use crate::verb::*;
-
-/// The unit that owns the firewall rules.
-pub(crate) const UNIT: &str = "kup-closed-port";
 
 const KUBECONFIG: &str = "/etc/kubernetes/kubelet.conf";
 
@@ -32,9 +31,17 @@ const LONGEST: &str = "45";
 
 /// The firewall rules for one upgrade.
 pub(crate) struct ClosedPort {
-    /// The binary and the rule for each address of the kubelet's server.
-    rules: BTreeSet<(&'static str, String)>,
+    /// A rule for each address of the kubelet's server.
+    rules: BTreeSet<Rule>,
     etcd_port: u16,
+}
+
+/// The field that the rules have in the handle of a step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// Whether kup has yet to verify their removal.
+    has_firewall_rules: bool,
 }
 
 impl ClosedPort {
@@ -58,19 +65,30 @@ impl ClosedPort {
         Some(ClosedPort { rules: rules(host).await?, etcd_port })
     }
 
-    /// Starts the unit beside kubeadm's. systemd runs `ExecStopPost` however the script ends.
-    pub(crate) async fn begin(&self, host: &Host, kubeadm_unit: &str) {
-        let mut argv = ["systemd-run", &format!("--unit={UNIT}"), "--collect"].map(String::from).to_vec();
+    /// Starts the unit beside kubeadm's. Returns the next handle.
+    pub(crate) async fn begin(&self, host: &Host, kubeadm_unit: &str, handle: &Value) -> Value {
         let mut script =
             scripts::CLOSED_PORT.argv(&[kubeadm_unit, MANIFESTS, &self.etcd_port.to_string(), LONGEST]);
-        for (binary, rule) in &self.rules {
-            script.push(format!("{binary} -w 5 -I {rule}"));
-            argv.extend(["-p".to_string(), format!("ExecStopPost=-/usr/bin/env {binary} -w -D {rule}")]);
-        }
+        script.extend(firewall::additions(&self.rules));
+        firewall::start(host, &self.rules, &[], &script).await.or_log();
+        handle::add(handle, &Handle { has_firewall_rules: true })
+    }
+}
 
-        argv.extend(["-q", "--"].map(String::from));
-        argv.extend(script.iter().map(|word| background::verbatim(word)));
-        host.ask(Command::change(argv)).await.or_log();
+/// Verifies that the rules in a handle are gone, once their unit or kubeadm has ended. Returns the next handle.
+pub(crate) async fn verify_open(host: &Host, handle: &Value, has_kubeadm_ended: bool) -> Result<Value> {
+    if !handle::read::<Handle>(handle)?.has_firewall_rules {
+        return Ok(handle.clone());
+    }
+    if !has_kubeadm_ended && firewall::is_active(host).await.or_log() != Some(false) {
+        return Ok(handle.clone());
+    }
+
+    match firewall::remove(host).await {
+        Ok(()) => Ok(handle::add(handle, &Handle { has_firewall_rules: false })),
+        // A lost connection must not cost kubeadm an attempt. The next poll tries again.
+        Err(failure) if failure.class != Class::Final && !has_kubeadm_ended => Ok(handle.clone()),
+        Err(failure) => Err(failure),
     }
 }
 
@@ -88,18 +106,21 @@ fn replaces_etcd(tag: &str, cluster: &Json, from: &Version, to: &Version) -> boo
 }
 
 /// Returns `None` if the kubelet's server is unknown, or iptables is missing.
-async fn rules(host: &Host) -> Option<BTreeSet<(&'static str, String)>> {
+async fn rules(host: &Host) -> Option<BTreeSet<Rule>> {
     let kubeconfig = read(host, KUBECONFIG).await?;
     let url = kubeconfig["clusters"][0]["cluster"]["server"].as_str()?;
     let port = port_of(url).unwrap_or(443);
 
     let mut rules = BTreeSet::new();
     for address in BTreeSet::from_iter(Endpoint::resolve(host, url).await.or_log()??.addresses) {
-        let binary = if address.contains(':') { "ip6tables" } else { "iptables" };
+        let binary = firewall::binary(address.parse().ok());
         let version = host.run(Command::read([binary, "--version"]).with_env("PATH", PATH)).await.or_log()?;
         if !failure::is_missing(&version) {
-            let packets = format!("-d {address} -p tcp --dport {port} -m comment --comment {UNIT}");
-            rules.insert((binary, format!("OUTPUT {packets} -j REJECT --reject-with tcp-reset")));
+            rules.insert(Rule {
+                binary,
+                parent: "OUTPUT",
+                packets: format!("-d {address} -p tcp --dport {port}"),
+            });
         }
     }
     (!rules.is_empty()).then_some(rules)
@@ -138,7 +159,7 @@ mod tests {
                 .ends("iptables --version", code, "", error);
             let found = rules(&Host::of(&fixture.step(&[])).unwrap()).await.unwrap_or_default();
             let found =
-                found.iter().map(|(binary, rule)| format!("{binary} {}", rule.split(" -m ").next().unwrap()));
+                found.iter().map(|Rule { binary, parent, packets }| format!("{binary} {parent} {packets}"));
             assert_eq!(Vec::from_iter(found), wanted);
         }
     }

@@ -3,8 +3,9 @@
 //! The documented upgrade has none of the steps in this folder, so each one follows a rule: before kup takes something away, it
 //! counts only what can really take over. If that does not take over, kup gives it back at once.
 
-mod address;
+pub(crate) mod address;
 pub(crate) mod closed_port;
+pub(crate) mod firewall;
 pub(crate) mod graceful_stop;
 mod handover;
 mod mark;
