@@ -422,7 +422,8 @@ impl Findings {
         }
         self.lost.retain(|name| world.nodes.get(name).is_some_and(|node| !node.up));
         self.down = down;
-        if let Some(changed) = changed {
+        // No run has taken down the hosts that are down at the start.
+        if let Some(changed) = changed.filter(|_| self.data.is_some()) {
             self.changed = changed;
         }
         // A restore needs all members to be down.

@@ -29,13 +29,15 @@ fn the_printed_command_restores_the_quorum_and_the_kubelets() {
 
 #[test]
 fn a_killed_renewal_continues() {
-    let kup = cluster("control_plane = 3", ALL);
-    kup.run(&format!("{RENEW} --yes --json --fault F42@cp2")).exits(3);
-    let run = run_id(&kup);
+    for kubelets in ["[]", "['cp3']"] {
+        let kup = cluster("control_plane = 3", &format!("{ALL}\nkubelets = {kubelets}"));
+        kup.run(&format!("{RENEW} --yes --json --fault F42@cp2")).exits(3);
+        let run = run_id(&kup);
 
-    kup.run("resume --yes").exits(0);
+        kup.run("resume --yes").exits(0);
 
-    kup.run(&format!("run std/validate --sim run:{run} --yes")).exits(0);
+        kup.run(&format!("run std/validate --sim run:{run} --yes")).exits(0);
+    }
 }
 
 #[test]

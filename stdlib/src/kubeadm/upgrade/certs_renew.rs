@@ -9,10 +9,11 @@ use serde::Serialize;
 use crate::components::installers::is_kubeadm;
 use crate::components::settings::{Holds, Kubelet};
 use crate::health::probe;
-use crate::host::containers;
+use crate::host::containers::{self, Container};
 use crate::kubeadm::certificates::{Certificate, Certificates};
-use crate::kubeadm::manifest::POLL_INTERVAL;
+use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::{kubelet_certificate, upgrade, warnings};
+use crate::node::service::address::{KUBE_VIP, kube_vip};
 use crate::scripts;
 use crate::verb::*;
 
@@ -22,10 +23,14 @@ const DEFAULT_DIRECTORY: &str = "/etc/kubernetes/pki";
 const STARTED_MARK: &str = "/var/lib/kup/certs-renew";
 
 /// The components to restart. etcd is first, because the apiserver needs it.
-const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
+const COMPONENTS: [&str; 5] =
+    ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", KUBE_VIP];
 
 /// The grace period for a container to stop, in seconds.
 const GRACE: &str = "30";
+
+/// How often kup looks for the static pods of a renewed kubelet. After that, the other nodes matter more.
+const POLLS_FOR_KUBELET: u32 = 30;
 
 pub(crate) struct CertsRenew;
 
@@ -36,6 +41,8 @@ struct Handle {
     at: usize,
     /// The ID of its old container.
     was: Option<String>,
+    /// The remaining polls of the wait for a renewed kubelet.
+    polls_for_kubelet: Option<u32>,
 }
 
 #[async_trait]
@@ -79,21 +86,28 @@ impl Action for CertsRenew {
         host.ask(Command::change(keep)).await?;
 
         let warned = pki.renew(cx).await?;
-        pki.renew_kubelet(cx).await?;
+        let has_new_kubelet = pki.renew_kubelet(cx).await?;
 
-        let progress = if restarts(cx) { restart(cx, &host, 0).await? } else { finish(cx, &host).await? };
+        let progress = if restarts(cx) {
+            restart(cx, &host, 0).await?
+        } else {
+            await_kubelet(cx, &host, if has_new_kubelet { POLLS_FOR_KUBELET } else { 0 }).await?
+        };
         Ok(warnings::add(progress, warned))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let Handle { at, was } = handle::read(handle)?;
+        let Handle { at, was, polls_for_kubelet } = handle::read(handle)?;
+        if let Some(polls) = polls_for_kubelet {
+            return await_kubelet(cx, &host, polls).await;
+        }
         let (Some(&component), Some(was)) = (COMPONENTS.get(at), was) else {
             return Err(Failure::unknown("cannot read the state of this renewal from the journal"));
         };
 
         // If the container runtime does not answer for a moment, this is not a failure.
-        let now = containers::container(&host, component).await?;
+        let now = container(cx, &host, component).await?;
         if now.is_none_or(|now| now.id == was) {
             let reason = format!("waiting for the kubelet to restart {component}");
             return Ok(pending(handle, reason, POLL_INTERVAL));
@@ -178,14 +192,16 @@ impl<'h> Pki<'h> {
         Ok(warned)
     }
 
-    /// Replaces an expired kubelet certificate, with which the kubelet exits before it starts any static pod.
-    async fn renew_kubelet(&self, cx: &Context) -> Result<()> {
-        let Some((kubelet, node)) = expired_kubelet(cx, self.host).await? else { return Ok(()) };
+    /// Replaces an expired kubelet certificate, with which the kubelet exits before it starts any static pod. Returns whether
+    /// it had expired.
+    async fn renew_kubelet(&self, cx: &Context) -> Result<bool> {
+        let Some((kubelet, node)) = expired_kubelet(cx, self.host).await? else { return Ok(false) };
         let kubeconfig = kubelet.path(Holds::Kubeconfig);
         let rotated = kubelet_certificate::rotated_path(&kubelet);
         let argv =
             scripts::RENEW_KUBELET.argv(&[&node, &kubeconfig, &rotated, &self.directory, &self.address]);
-        self.host.ask(Command::change(argv)).await.map(drop)
+        self.host.ask(Command::change(argv)).await?;
+        Ok(true)
     }
 }
 
@@ -241,13 +257,42 @@ fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
     failure.with_hint(hint).for_certain()
 }
 
+/// Ends the step once a renewed kubelet has started the API server and etcd. Otherwise the restart on the next node would cost
+/// etcd the quorum that it has just regained.
+async fn await_kubelet(cx: &Context, host: &Host, polls: u32) -> Result<Progress> {
+    for component in ["etcd", "kube-apiserver"] {
+        if polls > 0
+            && host.exists(&manifest::path(component)).await?
+            && container(cx, host, component).await?.is_none()
+        {
+            let handle = handle::write(&Handle { polls_for_kubelet: Some(polls - 1), ..Handle::default() });
+            return Ok(pending(
+                &handle,
+                format!("waiting for the kubelet to start {component}"),
+                POLL_INTERVAL,
+            ));
+        }
+    }
+    finish(cx, host).await
+}
+
+/// Returns the container of a component that needs a restart. kube-vip reads admin.conf once, and cannot hold the VIP with an
+/// expired one. With an API, it restarts when its node leaves service. kube-vip/kube-vip: pkg/manager/manager.go.
+async fn container(cx: &Context, host: &Host, component: &str) -> Result<Option<Container>> {
+    match component {
+        KUBE_VIP if cx.ports.kube.is_some() => Ok(None),
+        KUBE_VIP => kube_vip(host).await,
+        _ => containers::container(host, component).await,
+    }
+}
+
 /// Restarts the next component that runs on this node, starting with the index `from`.
 async fn restart(cx: &Context, host: &Host, from: usize) -> Result<Progress> {
     for (at, component) in COMPONENTS.into_iter().enumerate().skip(from) {
         // With an external etcd, this node runs no etcd container.
-        let Some(container) = containers::container(host, component).await? else { continue };
+        let Some(container) = container(cx, host, component).await? else { continue };
         host.ask(Command::change(container.stop(GRACE))).await?;
-        let handle = handle::write(&Handle { at, was: Some(container.id) });
+        let handle = handle::write(&Handle { at, was: Some(container.id), polls_for_kubelet: None });
         return Ok(pending(&handle, format!("{component} is restarting"), POLL_INTERVAL));
     }
     host.change(&["rm", "-f", STARTED_MARK]).await?;
@@ -321,6 +366,26 @@ mod tests {
             ]
         );
         assert!(sent.contains("rm -f /var/lib/kup/certs-renew\n"));
+    }
+
+    #[tokio::test]
+    async fn restarts_kube_vip_only_without_the_api() {
+        for (manifest, has_api, restarts) in [
+            ("kube-vip.yaml", false, true),
+            ("kube-vip.yml", false, true),
+            ("haproxy.yaml", false, false),
+            ("kube-vip.yaml", true, false),
+        ] {
+            let fixture = fixture(&[20, 20, 365])
+                .says("ls -A /etc/kubernetes/manifests", manifest)
+                .says("test -e /etc/kubernetes/admin.conf", "");
+            let mut cx = step(&fixture);
+            std::sync::Arc::make_mut(&mut cx.session).ports.kube.take_if(|_| !has_api);
+
+            perform(&CertsRenew, &cx).await.unwrap_or_else(|failure| panic!("{failure:?}"));
+
+            assert_eq!(fixture.sent().contains("crictl stop -t 30 kubevip1"), restarts, "{manifest}");
+        }
     }
 
     #[tokio::test]

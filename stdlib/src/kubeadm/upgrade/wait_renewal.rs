@@ -88,6 +88,12 @@ async fn remaining_work(cx: &Context, host: &Host, node: &Node) -> Vec<String> {
          `(umask 077; ssh {} sudo cat /etc/kubernetes/admin.conf > renewed.conf)`, and use `--kubeconfig renewed.conf`",
         node.ssh
     )];
+    // kubernetes/kubernetes: cmd/kubeadm/app/phases/certs/renewal/manager.go
+    warnings.push(
+        "without the API, kubeadm issues RSA-2048 certificates for one year; if your ClusterConfiguration sets \
+         `encryptionAlgorithm` or `certificateValidityPeriod`, they apply again from the next renewal or upgrade"
+            .to_string(),
+    );
     match unlisted(cx, host, node).await {
         Ok(None) => {}
         Ok(Some((names, command))) => {

@@ -10,7 +10,8 @@ use serde::Serialize;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::{MANIFESTS, STOPPED};
 use crate::components::{component, settings};
-use crate::host::{containers, flags};
+use crate::host::containers::{self, Container};
+use crate::host::flags;
 use crate::verb::*;
 
 /// The systemd unit of keepalived.
@@ -18,7 +19,9 @@ const UNIT: &str = "keepalived";
 
 /// The names of the manifests of the static pods, without their ending.
 /// <https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md>
-const PODS: [&str; 2] = ["kube-vip", "keepalived"];
+const PODS: [&str; 2] = [KUBE_VIP, "keepalived"];
+
+pub(crate) const KUBE_VIP: &str = "kube-vip";
 
 /// A program that can hold a virtual address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +56,13 @@ fn pod_of(file: &str) -> Option<&'static str> {
     PODS.into_iter().find(|pod| *pod == stem)
 }
 
+/// Returns the running container of kube-vip's static pod.
+pub(crate) async fn kube_vip(host: &Host) -> Result<Option<Container>> {
+    let mut files = host.files("-A", MANIFESTS).await?.into_iter();
+    let Some(file) = files.find(|file| pod_of(file) == Some(KUBE_VIP)) else { return Ok(None) };
+    Holder::Pod(file).container(host).await
+}
+
 impl Holder {
     /// Returns the programs that run on a host.
     pub(super) async fn running_on(host: &Host) -> Result<Vec<Holder>> {
@@ -71,12 +81,16 @@ impl Holder {
             return Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok());
         }
 
-        // A DaemonSet of kube-vip has a container with the same name, so kup asks for that of the static pod.
+        Ok(self.container(host).await?.is_some())
+    }
+
+    /// Returns the running container of a static pod. A DaemonSet of kube-vip has a container with the same name.
+    async fn container(&self, host: &Host) -> Result<Option<Container>> {
         let usual = self.to_string();
         let manifest = self.manifest(host).await?;
         let pod = manifest["metadata"]["name"].as_str().unwrap_or(&usual);
         let container = settings::container(&usual, &manifest)["name"].as_str().unwrap_or(&usual);
-        Ok(containers::of_pod(host, pod, container).await?.is_some())
+        containers::of_pod(host, pod, container).await
     }
 
     /// Reads the manifest of a static pod, also if it is stopped. It is `null` if there is none.
