@@ -5,6 +5,7 @@ use super::settings::file_of;
 use crate::ast::TaskBody;
 use crate::lint::deletion;
 use crate::messages::Problem;
+use crate::program::WINDOW;
 
 impl Checker<'_> {
     /// Warns about declarations that are never used. It runs only if there are no errors, because the use
@@ -37,8 +38,11 @@ impl Checker<'_> {
             }
         }
 
+        // Up to kup 0.7.0, `window` needed `use std/schedule`.
+        let uses_window = self.shipped_setting(WINDOW).is_some_and(|id| self.used_params.contains(&id));
         for (module, span) in self.root().used() {
-            if !used_modules[module] && module != 0 {
+            let was_needed = uses_window && self.text(span) == "std/schedule";
+            if !used_modules[module] && module != 0 && !was_needed {
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
                 self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }
