@@ -41,7 +41,8 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
     }
 
     // A pipe has the exit code of its last command, so an earlier one can fail unnoticed.
-    if masked.trim().is_empty() && !stderr.trim().is_empty() {
+    let is_error = |line: &str| !line.trim().is_empty() && !line.contains("warning: setlocale");
+    if masked.trim().is_empty() && stderr.lines().any(is_error) {
         let text = "the command printed nothing to stdout, but wrote to stderr";
         let errors = failure::tail(&cx.secrets.mask(stderr));
         if cx.result_use == ResultUse::Content {
@@ -104,6 +105,15 @@ mod tests {
         assert_eq!(result("2.4.1\r\n", true).as_deref(), Ok("2.4.1"));
         assert_eq!(result("\n a\tb \n\n", true).as_deref(), Ok(" a\tb "));
         assert_eq!(result("\n", true).as_deref(), Ok(""));
+    }
+
+    #[tokio::test]
+    async fn a_locale_warning_does_not_fail_an_empty_file() {
+        let cx = Context { gives: true, result_use: ResultUse::Content, ..Fixture::default().step(&[]) };
+        let result = |stderr: String| of(&cx, Output { stderr, ..Output::default() });
+        let warning = "bash: warning: setlocale: LC_ALL: cannot change locale (de_DE.UTF-8)\n";
+        assert_eq!(result(warning.into()).as_deref(), Ok(""));
+        assert!(result(format!("{warning}cat: /a: No such file or directory\n")).is_err());
     }
 
     #[tokio::test]
