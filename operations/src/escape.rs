@@ -26,6 +26,8 @@ pub fn printable(text: &str) -> Cow<'_, str> {
 
 /// Returns the text as one escaped line. Line breaks become ` / `.
 pub fn one_line(text: &str) -> String {
+    // Some credentials are recognized only by the lines around them.
+    let text = if text.contains('\n') { mask(text) } else { Cow::Borrowed(text) };
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
     printable(&lines.join(" / ")).into_owned()
 }
@@ -60,5 +62,6 @@ mod tests {
     #[test]
     fn one_line_has_no_line_end() {
         assert_eq!(one_line("a\n\n  b\n"), "a / b");
+        assert_eq!(one_line("- name: DB_PASSWORD\n  value: plain"), "- name: DB_PASSWORD / value: ***");
     }
 }

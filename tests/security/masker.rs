@@ -45,7 +45,9 @@ const OUTPUTS: &[&str] = &[
     "openssl pkcs12 -passin pass:«plain» -in a.p12",
     "CREATE USER app IDENTIFIED BY '«plain»'; ALTER ROLE app PASSWORD '«plain»'",
     "secret: «HEX»\nsecret: «S3cr3t!»\njwt_secret: «plain»\nauth: «ops:plain»\ntoken: «123456789012»",
+    "SECRET=«changeme123»\nldap_default_authtok = «plain»\n<user>ops</user><password>«plain»</password>",
     // These only resemble credentials.
+    "password:  16 bytes\nPassword expires\t\t: never\n<token>3000</token>\n--token <token> </dev/null",
     r#"{"secret":"web-tls-2027","auth":"2.4.1-rc.1","token":"v1.12.0-RC1","shadow":"blue-green-2"}"#,
     "auth: oauth2-proxy\nauth = \"AlwaysAllow\"\nauth: OAuth2\nauth: HEX\nauth: registry.example/auth:v1.2",
     "secret: shop/db-2027\nSECRET=web-tls\n- name: AUTH\n  value: oidc",

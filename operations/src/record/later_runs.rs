@@ -436,7 +436,7 @@ fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
     // Hosts without a cluster have no identity, so only an adoption shows that another run means the same ones.
     let is_on_same = |other: &RunRecord| {
         other.stored.inventory.cluster == *cluster
-            && (!cluster.is_empty() || adoptions(other).contains_key(saved.id()))
+            && (!cluster.is_empty() || adoptions(other).contains_key(&saved.name_on_nodes()))
     };
     let simulation = first_run(&saved.folder);
 

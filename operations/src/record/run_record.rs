@@ -21,6 +21,7 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
+use crate::record::selection;
 use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::time_spent::TimeSpent;
 use crate::record::{key, node_progress};
@@ -58,7 +59,11 @@ impl RunRecord {
     /// Replays the events of a run.
     pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
         let place = key::place_of(&folder);
-        let options = cx.global.of_run(&folder);
+        let mut options = cx.global.of_run(&folder);
+        // Otherwise a proposed command would select the current context.
+        if cx.global.kubeconfig.is_some() && selection::is_in_other_context(cx, &recorded.header) {
+            options.context = Some(recorded.header.cluster_name.clone());
+        }
         let (scheduler, summary, spent) = replay(&stored.plan, &mut recorded, &options);
         let notes_on_cluster = Vec::new();
         RunRecord { folder, stored, recorded, place, options, notes_on_cluster, scheduler, summary, spent }

@@ -320,17 +320,19 @@ fn names_cluster(cx: &Context) -> bool {
 }
 
 /// Returns whether the command names no context, and its kubeconfig has that of a run besides the current one.
-fn is_in_other_context(cx: &Context, header: &Header) -> bool {
+pub(super) fn is_in_other_context(cx: &Context, header: &Header) -> bool {
     let cluster = ClusterName::of_run(header);
     let current = cx.global.connection();
     let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
     current.context.is_none() && cluster.is_selected_by(&own) && !cluster.is_selected_by(&current)
 }
 
-/// Returns whether the user may mean a run in another context. A values file cannot mean the runs of other files.
+/// Returns whether the user may mean a run in another context. A values file does not mean the runs of another one.
 fn is_of_other_context(cx: &Context, folder: &RunDir, header: &Header) -> bool {
-    cx.global.values.as_deref().is_none_or(|file| has_values_file(folder, file))
-        && is_in_other_context(cx, header)
+    let has_other_file = |file: &Path| {
+        load_run_options(folder).is_some_and(|args| args.values.is_some()) && !has_values_file(folder, file)
+    };
+    !cx.global.values.as_deref().is_some_and(has_other_file) && is_in_other_context(cx, header)
 }
 
 /// Returns the values file, if nothing else selects the cluster.

@@ -14,6 +14,7 @@ use engine::plan::{Gate, Plan, StepId, Work};
 use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};
 use engine::scheduler::State;
 use indexmap::{IndexMap, IndexSet};
+use runtime::credentials::mask_stdout;
 
 use crate::one_line;
 use crate::wording::said_by;
@@ -335,6 +336,12 @@ impl RunSummary {
             }
             Event::StepDone { step, changed, value, warnings, .. } => {
                 let result = if *changed { StepResult::Changed } else { StepResult::Unchanged };
+                // The journal keeps a result that later steps use unmasked.
+                let command = &plan.step(*step).text;
+                let text = value.as_text().filter(|_| plan.step(*step).gives.is_some());
+                let masked = text.map(|text| Value::Text(mask_stdout(command, text)));
+                let value = masked.as_ref().unwrap_or(value);
+
                 let step = self.end(*step, at, result);
                 if let Value::Version(version) = value {
                     step.version = Some(version.clone());

@@ -49,6 +49,7 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
             "becomepass",
             "bindpw",
             "rootpw",
+            "authtok",
             "rediscliauth",
         ],
     ),
@@ -89,7 +90,7 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
 
 /// Switches, types, and the first words of messages such as `token: not found`.
 const ORDINARY: &str = "true false yes no on off none null nil enabled disabled required optional string own files compat \
-                        a an the is not cannot could unable failed error eof expired invalid valid missing unknown empty \
+                        a an the is not cannot could unable failed error eof expired expires inactive invalid valid missing unknown empty \
                         unauthorized forbidden denied permission authentication timeout ok done created deleted changed \
                         unchanged updated rotated redacted [redacted] data+omitted";
 
@@ -135,7 +136,7 @@ pub(super) fn is_credential(name: &str, value: &str) -> bool {
         Some(Kind::Token) => !is_quantity(value),
         // A service called `auth` can have a commit hash as its version.
         Some(Kind::Ambiguous) if ends_with(name, "auth") => is_login(value) || is_scrambled(value),
-        Some(Kind::Ambiguous) => is_scrambled(value) || has_long_word(value),
+        Some(Kind::Ambiguous) => is_scrambled(value) || has_long_word(value) || is_word_with_digits(value),
     };
     fits && is_literal(value)
 }
@@ -164,6 +165,11 @@ fn is_scrambled(value: &str) -> bool {
     let is_word = letters.chars().all(char::is_alphabetic) && value.len() - letters.len() <= 1;
     let is_mixed = has_both_cases && (!is_word || has_long_word(value)) && !is_quantity(value);
     is_mixed || value.contains(['!', '#', '%', '^', '&', '*', '$']) || value.ends_with('=')
+}
+
+/// An object's name would have a dash before its number.
+fn is_word_with_digits(value: &str) -> bool {
+    value.len() >= 8 && value.contains(char::is_numeric) && value.chars().all(char::is_alphanumeric)
 }
 
 fn has_long_word(value: &str) -> bool {

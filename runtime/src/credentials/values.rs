@@ -38,7 +38,7 @@ pub(super) fn find(line: &str) -> Spans {
     let mut found = Spans::new();
     for at in 1..bytes.len() {
         let may_end_name = match bytes[at] {
-            b'=' | b':' => true,
+            b'=' | b':' | b'>' => true,
             b' ' | b'\t' => bytes[at - 1].is_ascii_alphabetic(),
             b'p' | b'P' | b'a' => bytes[at - 1] == b'-',
             _ => false,
@@ -51,6 +51,7 @@ pub(super) fn find(line: &str) -> Spans {
         let rest = &line[at + 1..line.floor_char_boundary(at + REACH)];
         let candidate = match bytes[at] {
             b'=' => after_equals(head, rest),
+            b'>' => in_element(head, rest),
             b':' => {
                 in_data_source(head, rest).or_else(|| after_user(head, rest)).or_else(|| setting(head, rest))
             }
@@ -156,6 +157,8 @@ fn setting<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     if is_joined
         || !names::is_credential(name, word)
         || word.ends_with(':')
+        // `kubectl describe secret` prints the size of each key.
+        || text[word.len()..].starts_with(" bytes")
         || last_word(before) == "param"
         || last_word(before) == "let"
     {
@@ -252,6 +255,13 @@ fn after_short_option<'t>(head: &str, letter: u8, rest: &'t str) -> Candidate<'t
     }
     let is_mysql = words().any(|word| matches!(word, "mysql" | "mysqldump" | "mysqladmin" | "mariadb"));
     if is_mysql && command.contains(" -u") { argument(rest) } else { None }
+}
+
+/// Finds the value in `<name>value</name>`.
+fn in_element<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+    let (before, name) = split_name(head);
+    let end = if before.ends_with('<') { rest.find("</")? } else { return None };
+    fitting(name, Some((rest, End::Length(end)))).filter(|_| !rest[..end].contains(['<', '"']))
 }
 
 /// Finds the password in a data source of Go's MySQL driver: `USER:PASSWORD@tcp(HOST)/DATABASE`.

@@ -65,11 +65,7 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
             }
         }
     });
-    if process.on(|n| VirtualAddress::KubeVip.runs_on(n))
-        && is_wanted(&format!("kube-vip-{node}"), "kube-vip")
-    {
-        ids.push(static_pods::hash("kube-vip"));
-    }
+    ids.extend(kube_vip(process).filter(|_| is_wanted(&format!("kube-vip-{node}"), "kube-vip")));
     process.world(|w| {
         for component in COMPONENTS {
             if has_container(w, node, component) && is_wanted(&format!("{component}-{node}"), component) {
@@ -78,6 +74,14 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
         }
     });
     ids
+}
+
+fn kube_vip(process: &Process) -> Option<String> {
+    process.on(|n| {
+        VirtualAddress::KubeVip
+            .runs_on(n)
+            .then(|| static_pods::hash(&format!("kube-vip {}", n.kube_vip_restarts)))
+    })
 }
 
 fn inspect_image(process: &Process, image: &str) -> Output {
@@ -131,6 +135,10 @@ pub(super) fn running(process: &Process) -> Vec<(&'static str, String)> {
 
 /// Stops a container. The kubelet starts a new one: etcd within seconds, an apiserver a little later.
 pub(super) async fn stop(process: &Process, id: &str) -> ToolResult {
+    if kube_vip(process).as_deref() == Some(id) {
+        process.on(|n| n.kube_vip_restarts += 1);
+        return Ok(success(format!("{id}\n")));
+    }
     let found = running(process).into_iter().find(|(_, own)| own == id);
     let (component, _) = found.ok_or_else(|| stop_failed(id))?;
     process.busy(300, 900).await?;

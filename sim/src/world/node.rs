@@ -125,6 +125,8 @@ pub struct Node {
     pub(crate) runtime_failure: Option<RuntimeFailure>,
     /// Whether an API server that kubeadm has replaced still waits for its watches.
     pub(crate) has_old_server: bool,
+    /// How often the kubelet has replaced the container of kube-vip.
+    pub(crate) kube_vip_restarts: u32,
     /// The units that `systemd-run` created.
     pub units: IndexMap<String, TransientUnit>,
     /// The services of the user, as far as a command line has named them.

@@ -112,6 +112,13 @@ fn a_kubeconfig_without_a_context_does_not_choose_between_its_clusters() {
         kup.run(&format!("{command} --kubeconfig both")).exits(2).says(&prod).says(&staging);
     }
 
+    let kup = kup.with("any.toml", "kubeconfig = 'both'");
+    kup.run("rollback --yes --values any.toml").exits(2).says(&prod).says(&staging);
+    let refused = kup.run("resume --kubeconfig both").exits(2);
+    let offered =
+        refused.stderr.split('`').find(|part| part.starts_with(&format!("kup resume {staging}"))).unwrap();
+    kup.run(&format!("{} --yes", &offered[4..])).exits(3);
+
     // The latest run is in the current context now, but the other one is still open.
     let kup = kup.with("ready", "");
     let finished = id(&kup.run("run x.kup --yes --context prod").exits(0));

@@ -29,8 +29,11 @@ fn the_printed_command_restores_the_quorum_and_the_kubelets() {
 
 #[test]
 fn a_killed_renewal_continues() {
-    for kubelets in ["[]", "['cp3']"] {
-        let kup = cluster("control_plane = 3", &format!("{ALL}\nkubelets = {kubelets}"));
+    for (vip, kubelets) in [("kube-vip", "[]"), ("keepalived", "['cp3']")] {
+        let kup = cluster(
+            &format!("control_plane = 3\nvirtual_address = '{vip}'"),
+            &format!("{ALL}\nkubelets = {kubelets}"),
+        );
         kup.run(&format!("{RENEW} --yes --json --fault F42@cp2")).exits(3);
         let run = run_id(&kup);
 
