@@ -68,7 +68,7 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
     let packets = format!("! -i lo {only_to}-p tcp --syn --dport {port}");
     let rules = BTreeSet::from([Rule { binary: firewall::binary(reached_at), parent: "INPUT", packets }]);
     let main = ["sleep", LONGEST].map(String::from);
-    if firewall::start(host, &rules, &firewall::additions(&rules), &main).await? {
+    if firewall::start_unit(host, &rules, &firewall::additions(&rules), &main).await? {
         cx.ports.clock.sleep(LAST_REQUESTS).await;
     }
     Ok(())

@@ -70,7 +70,7 @@ impl ClosedPort {
         let mut script =
             scripts::CLOSED_PORT.argv(&[kubeadm_unit, MANIFESTS, &self.etcd_port.to_string(), LONGEST]);
         script.extend(firewall::additions(&self.rules));
-        firewall::start(host, &self.rules, &[], &script).await.or_log();
+        firewall::start_unit(host, &self.rules, &[], &script).await.or_log();
         handle::add(handle, &Handle { has_firewall_rules: true })
     }
 }

@@ -49,7 +49,7 @@ fn jumps(rules: &BTreeSet<Rule>) -> BTreeSet<(&str, &str)> {
 
 /// Starts the unit for some rules. It runs the lines of `setup`, then `main`, and removes the rules however that ends. Returns
 /// whether it has started, which it does only if the removal works on this host.
-pub(crate) async fn start(
+pub(crate) async fn start_unit(
     host: &Host,
     rules: &BTreeSet<Rule>,
     setup: &[String],
