@@ -176,7 +176,8 @@ mod tests {
         let mut found = [files(source(), "rs"), files(&source().join("../providers/src"), "rs")].concat();
         found.retain(|path| *path != source().join("lib.rs") && notices(path));
         found.sort();
-        let allowed = ["applications/harm.rs", "applications/mod.rs", "validate/check_addresses.rs"];
+        let allowed =
+            ["applications/downtime.rs", "applications/watch/mod.rs", "validate/check_addresses.rs"];
         assert_eq!(found, allowed.map(|path| source().join(path)));
     }
 

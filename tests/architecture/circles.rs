@@ -152,3 +152,51 @@ fn first_name(code: &str) -> &str {
 fn is_of_name(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
+
+#[test]
+fn the_files_of_a_drain_do_not_import_each_other_in_a_circle() {
+    let mut files = Files::new();
+    for (file, _, line) in code("stdlib/src/") {
+        let module = file["stdlib/src/".len()..].trim_end_matches(".rs").trim_end_matches("/mod");
+        if module.starts_with("applications") || module.starts_with("node/drain") {
+            files.entry(module.replace('/', "::")).or_default().push_str(&format!("{line}\n"));
+        }
+    }
+
+    let imports: Imports<'_> =
+        files.keys().map(|module| (module.as_str(), used_files(&files, module))).collect();
+    assert!(imports["node::drain::pass"].contains("applications::eviction"));
+    for (module, used) in &imports {
+        let back = used.iter().find_map(|next| Some((next, way(&imports, next, module)?)));
+        assert_eq!(back, None, "{module}");
+    }
+}
+
+/// Returns the other files that a module names in a `use`, and those of its own submodules that it calls.
+fn used_files<'f>(files: &'f Files, module: &str) -> BTreeSet<&'f str> {
+    let code = &files[module];
+    let mut paths = Vec::new();
+    for rest in after(code, "use ") {
+        let path = rest.split(';').next().unwrap_or_default();
+        let (start, group) = path.split_at(path.find('{').unwrap_or(path.len()));
+        paths.extend(first_names(group).into_iter().map(|name| format!("{start}{name}")));
+    }
+    paths.extend(after(code, "mod ").into_iter().map(first_name).map(|child| format!("{child}::")));
+    paths.retain(|path| !path.ends_with("::") || !after(code, path).is_empty());
+
+    let mut used = BTreeSet::new();
+    for path in paths {
+        let mut names = Vec::from_iter(module.split("::"));
+        for name in path.split("::") {
+            match name {
+                "crate" => names.clear(),
+                "super" => _ = names.pop(),
+                "self" => {}
+                name => names.push(name),
+            }
+        }
+        let file = (0..=names.len()).rev().find_map(|end| files.get_key_value(&names[..end].join("::")));
+        used.extend(file.map(|(name, _)| name.as_str()).filter(|name| *name != module));
+    }
+    used
+}

@@ -1,5 +1,15 @@
-//! The rules for drains, as functions of a few numbers. A run takes the numbers from its watch, and the forecast from its timeline,
-//! so the two cannot disagree about a rule.
+//! The rules for drains, as pure functions of a few numbers. A run takes the numbers from its watch, and the forecast from its
+//! timeline, so the two cannot disagree about a rule.
+//!
+//! | question | function |
+//! | --- | --- |
+//! | May this node be cordoned now? | [`Counts::cordon`] |
+//! | May this pod be evicted now? | [`Counts::eviction`] |
+//! | Which pods leave first? | [`Counts::goes_first`] |
+//! | Will this PDB ever allow an eviction? | [`Pdb::verdict`] |
+//! | May a pod be deleted past its PDB? | [`Counts::delays_deletion`] |
+//! | Does a pod wait for a sidecar injector? | [`InjectorOutage::holds_clients`] |
+//! | May the next node begin early? | [`Recovering::lets_next_begin`] |
 
 use std::time::Duration;
 
@@ -40,9 +50,31 @@ pub(crate) struct OwnPods {
     pub(crate) gone: u32,
 }
 
-/// A ready pod that a drain wants to evict.
+/// What the other drains of a run mean for a workload.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OtherDrains {
+    /// The ready pods that they are about to evict.
+    pub(crate) reserved: u32,
+    /// Whether one of them has let the next node begin, and still waits for the workload.
+    pub(crate) overlaps: bool,
+}
+
+/// Whether a workload lets the drain of a node begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cordon {
+    Proceed,
+    /// The node has its only ready pod, whose eviction would wait.
+    KeepsLastPod,
+    /// It has not recovered from another drain.
+    Recovering,
+    TooFewReady,
+}
+
+/// A pod that a drain wants to evict. The forecast leaves out the facts that depend on timing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PodFacts {
+    /// Whether it is not Ready, or nothing replaces it. Such a pod needs no protection.
+    pub(crate) is_expendable: bool,
     pub(crate) is_steady: bool,
     /// Whether it is the only pod of a Deployment that gets its new pod first.
     pub(crate) surges: bool,
@@ -50,6 +82,14 @@ pub(crate) struct PodFacts {
     pub(crate) is_replaced: bool,
     /// Whether its node had all ready pods of the workload, and no other node may run them.
     pub(crate) is_pinned: bool,
+    /// Whether the controller manager has not observed the last change to its Deployment.
+    pub(crate) has_pending_rollout: bool,
+    /// Whether a rollout with surplus pods has only just counted it as available.
+    pub(crate) is_just_available: bool,
+    /// Whether its workload has crashed on another node, and must still prove that it stays up.
+    pub(crate) is_suspect: bool,
+    /// Whether `health` is `warn` on its node.
+    pub(crate) only_warns: bool,
 }
 
 /// The state of the pods that a workload lacks.
@@ -60,7 +100,7 @@ pub(crate) struct Missing {
     /// Whether a pod has a node, and is not Ready.
     pub(crate) is_starting: bool,
     /// Whether a pod finds no node.
-    pub(crate) is_homeless: bool,
+    pub(crate) is_unschedulable: bool,
     /// Whether drains have evicted some of them.
     pub(crate) is_drained: bool,
     /// How long no pod of the workload has changed.
@@ -71,7 +111,7 @@ pub(crate) struct Missing {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InjectorOutage {
     /// Whether its new pods find no node.
-    pub(crate) is_homeless: bool,
+    pub(crate) is_unschedulable: bool,
     /// Whether it has left another node, which returns without this drain.
     pub(crate) expects_node: bool,
     /// Whether an injector needs the node of this drain, so that other drains may be waiting for it.
@@ -81,7 +121,7 @@ pub(crate) struct InjectorOutage {
 impl InjectorOutage {
     /// Returns whether the pods that it covers stay. They leave if the wait could never end.
     pub(crate) fn holds_clients(self) -> bool {
-        !self.is_homeless || (self.expects_node && !self.is_drain_awaited)
+        !self.is_unschedulable || (self.expects_node && !self.is_drain_awaited)
     }
 }
 
@@ -112,12 +152,44 @@ pub(crate) enum Decision {
     Evict,
     /// It starts a new pod first.
     Surge,
-    /// It waits until another pod has ended. The timeout of the drain limits this wait.
-    Delay,
+    /// It waits for something else than a new pod, for this reason. The timeout of the drain limits this wait.
+    Delay(&'static str),
     /// It waits for a new pod. If nothing changes, the decision is another one after this time.
     Wait(Option<Duration>),
+    /// It waits until a crashed pod has stayed up.
+    Hold,
     /// The pod is the last one, and the new pods find no node. It stays only if the run has cordoned a node that can take them.
     NoNode,
+}
+
+/// A PDB at its best: every pod that can become Ready during a drain has done so.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pdb {
+    /// Its healthy pods after the eviction.
+    pub(crate) remaining: i32,
+    /// Its `desiredHealthy`.
+    pub(crate) required: i32,
+    /// Whether an operator manages it.
+    pub(crate) is_managed: bool,
+}
+
+/// Whether a PDB will ever allow an eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PdbVerdict {
+    Eventually,
+    /// Only if its operator lifts it.
+    IfLifted,
+    Never,
+}
+
+impl Pdb {
+    pub(crate) fn verdict(self) -> PdbVerdict {
+        match (self.remaining >= self.required, self.is_managed) {
+            (true, _) => PdbVerdict::Eventually,
+            (false, true) => PdbVerdict::IfLifted,
+            (false, false) => PdbVerdict::Never,
+        }
+    }
 }
 
 impl Counts {
@@ -139,28 +211,26 @@ impl Counts {
         self.need.saturating_sub(spare).max(1)
     }
 
-    /// Returns whether the drain of a node can begin. Other drains are about to take `reserved` ready pods, and `is_recovering`
-    /// says whether the run waits for the workload after another drain.
-    pub(crate) fn can_spare(
-        &self,
-        own: OwnPods,
-        reserved: u32,
-        is_recovering: impl FnOnce() -> bool,
-    ) -> bool {
+    /// Decides whether the drain of a node can begin. `is_awaited` says whether the run waits for the workload after another drain.
+    pub(crate) fn cordon(&self, own: OwnPods, others: OtherDrains, is_awaited: impl Fn() -> bool) -> Cordon {
+        // A node that begins early must not cause more downtime than it would after the wait.
+        if others.overlaps && self.steady < self.need {
+            return Cordon::Recovering;
+        }
         if self.need == 1 && own.ready == 1 && self.available == 1 && self.keeps_last_pod() {
-            // Its eviction would wait, so the node stays in service.
-            return false;
+            return Cordon::KeepsLastPod;
         }
         if self.need == 0 || self.has_budget {
-            return true;
+            return Cordon::Proceed;
         }
         if own.ready == 0 {
             // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
-            return !is_recovering();
+            return if is_awaited() { Cordon::Recovering } else { Cordon::Proceed };
         }
 
-        let lacks_only_own = self.steady + own.gone >= self.need;
-        (reserved == 0 && lacks_only_own) || self.steady >= self.floor() + reserved + own.steady
+        let lacks_only_own = others.reserved == 0 && self.steady + own.gone >= self.need;
+        let has_enough = self.steady >= self.floor() + others.reserved + own.steady;
+        if lacks_only_own || has_enough { Cordon::Proceed } else { Cordon::TooFewReady }
     }
 
     /// Returns whether its `own` ready pods on a drained node leave before the ready pods of other workloads. Its budget lets
@@ -173,13 +243,35 @@ impl Counts {
     /// Returns whether a drain must wait before it deletes another ready pod of this workload's PDB. It has removed `gone` of them,
     /// and does not wait for replacements that can only start after it.
     pub(crate) fn delays_deletion(&self, missing: Missing, gone: u32) -> bool {
-        let can_recover = missing.is_starting || self.available > self.steady || !missing.is_homeless;
+        let can_recover = missing.is_starting || self.available > self.steady || !missing.is_unschedulable;
         let awaits_other_node = missing.is_drained && self.steady + gone < self.need;
         self.steady < self.need && (can_recover || awaits_other_node)
     }
 
-    /// Decides about a ready pod on a drained node.
-    pub(crate) fn round(&self, pod: PodFacts, missing: impl FnOnce() -> Missing) -> Decision {
+    /// Decides whether a drain may evict a pod now.
+    pub(crate) fn eviction(&self, pod: PodFacts, missing: Missing) -> Decision {
+        let decision = match self.by_numbers(pod, missing) {
+            _ if pod.is_expendable => Decision::Evict,
+            // The rollout can still count the evicted pod, and stop the only other one. kubeadm starts one for CoreDNS just
+            // before a drain.
+            _ if pod.has_pending_rollout && self.available == 2 && self.keeps_last_pod() => {
+                Decision::Delay("the controller manager has not observed the change to its Deployment yet")
+            }
+            wait @ Decision::Wait(_) => wait,
+            _ if pod.is_suspect => Decision::Hold,
+            // A rollout stops the old pods as soon as it counts a new one, and the watch shows this a moment later.
+            Decision::Evict if pod.is_just_available && self.size == 2 && self.keeps_last_pod() => {
+                Decision::Delay("it only just became Ready, and its Deployment is rolling out")
+            }
+            other => other,
+        };
+
+        // With `health=warn`, a drain waits only for a new pod that kup itself asks for.
+        let is_own_request = decision == Decision::Surge || pod.is_replaced;
+        if pod.only_warns && !is_own_request { Decision::Evict } else { decision }
+    }
+
+    fn by_numbers(&self, pod: PodFacts, missing: Missing) -> Decision {
         if pod.surges && !pod.is_replaced && !self.may_stop {
             return Decision::Surge;
         }
@@ -191,9 +283,8 @@ impl Counts {
             return Decision::Evict;
         }
 
-        let missing = missing();
         if missing.is_ending {
-            return Decision::Delay;
+            return Decision::Delay("another pod of its workload must be replaced first");
         }
 
         // Wait for pods that are starting or settling, because they will soon count.
@@ -208,7 +299,7 @@ impl Counts {
 
         // No new pod is on its way: it finds no node, or does not exist. The last pod then stays, unless its successor finds no node
         // and a budget protects it anyway. Other pods leave, but first give the controller some time to create one.
-        match (missing.is_homeless, is_last) {
+        match (missing.is_unschedulable, is_last) {
             (true, true) if self.has_budget => Decision::Evict,
             (true, true) if missing.quiet < NO_NODE => Decision::Wait(Some(NO_NODE - missing.quiet)),
             (true, true) => Decision::NoNode,
@@ -232,18 +323,99 @@ mod tests {
     }
 
     #[test]
+    fn a_node_is_cordoned_only_if_its_workloads_can_spare_its_pods() {
+        let alone = OtherDrains::default();
+        let with_pdb = Counts { has_budget: true, ..deployment(2, 3) };
+        for (what, counts, here, others, is_awaited, expected) in [
+            ("all pods on the node", deployment(3, 3), 3, alone, false, Cordon::Proceed),
+            (
+                "a quarter may be down",
+                deployment(8, 8),
+                1,
+                OtherDrains { reserved: 1, ..alone },
+                false,
+                Cordon::Proceed,
+            ),
+            (
+                "but no more",
+                deployment(8, 8),
+                1,
+                OtherDrains { reserved: 2, ..alone },
+                false,
+                Cordon::TooFewReady,
+            ),
+            ("degraded", deployment(2, 3), 1, alone, false, Cordon::TooFewReady),
+            ("the API enforces a PDB", with_pdb, 1, alone, false, Cordon::Proceed),
+            (
+                "not while nodes overlap",
+                with_pdb,
+                1,
+                OtherDrains { overlaps: true, ..alone },
+                false,
+                Cordon::Recovering,
+            ),
+            ("last of two", Counts { need: 1, ..deployment(1, 2) }, 1, alone, false, Cordon::KeepsLastPod),
+            ("a broken pod", deployment(2, 3), 0, alone, false, Cordon::Proceed),
+            ("a starting replacement", deployment(2, 3), 0, alone, true, Cordon::Recovering),
+        ] {
+            let own = OwnPods { ready: here, steady: here, gone: 0 };
+            assert_eq!(counts.cordon(own, others, || is_awaited), expected, "{what}");
+        }
+    }
+
+    #[test]
     fn the_last_pod_leaves_only_if_its_replacement_keeps_finding_no_node() {
         let pod = PodFacts { is_steady: true, ..PodFacts::default() };
-        let last = |missing: Missing| deployment(1, 2).round(pod, || missing);
         let drained = Missing { is_drained: true, ..Missing::default() };
-        let homeless = Missing { is_homeless: true, ..drained };
+        let pending = Missing { is_unschedulable: true, ..drained };
+        for (missing, expected) in [
+            (Missing { is_starting: true, ..drained }, Decision::Wait(None)),
+            (pending, Decision::Wait(Some(NO_NODE))),
+            (Missing { quiet: NO_NODE, ..pending }, Decision::NoNode),
+            (Missing { quiet: NO_NODE, is_drained: false, ..pending }, Decision::Wait(None)),
+        ] {
+            assert_eq!(deployment(1, 2).eviction(pod, missing), expected, "{missing:?}");
+        }
+        assert!(matches!(
+            deployment(1, 2).eviction(pod, Missing { is_ending: true, ..drained }),
+            Decision::Delay(_)
+        ));
+    }
 
-        assert_eq!(deployment(2, 2).round(pod, Missing::default), Decision::Evict);
-        assert_eq!(last(Missing { is_ending: true, ..drained }), Decision::Delay);
-        assert_eq!(last(Missing { is_starting: true, ..drained }), Decision::Wait(None));
-        assert_eq!(last(homeless), Decision::Wait(Some(NO_NODE)));
-        assert_eq!(last(Missing { quiet: NO_NODE, ..homeless }), Decision::NoNode);
-        assert_eq!(last(Missing { quiet: NO_NODE, is_drained: false, ..homeless }), Decision::Wait(None));
+    #[test]
+    fn each_fact_about_a_pod_decides_its_eviction() {
+        let pod = PodFacts { is_steady: true, ..PodFacts::default() };
+        for (ready, size, facts, expected) in [
+            (2, 2, pod, "Evict"),
+            (1, 2, pod, "Wait"),
+            (1, 2, PodFacts { is_expendable: true, is_suspect: true, ..pod }, "Evict"),
+            (1, 2, PodFacts { is_pinned: true, ..pod }, "Evict"),
+            (1, 2, PodFacts { only_warns: true, ..pod }, "Evict"),
+            (1, 1, PodFacts { surges: true, only_warns: true, ..pod }, "Surge"),
+            (1, 1, PodFacts { surges: true, is_replaced: true, only_warns: true, ..pod }, "Wait"),
+            (2, 2, PodFacts { has_pending_rollout: true, ..pod }, "Delay"),
+            (3, 3, PodFacts { has_pending_rollout: true, ..pod }, "Evict"),
+            (3, 2, PodFacts { is_just_available: true, ..pod }, "Delay"),
+            (3, 3, PodFacts { is_suspect: true, ..pod }, "Hold"),
+        ] {
+            let decision = deployment(ready, size).eviction(facts, Missing::default());
+            assert!(
+                format!("{decision:?}").starts_with(expected),
+                "{ready} of {size}, {facts:?}: {decision:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_pdb_that_needs_the_evicted_pod_depends_on_its_operator() {
+        for (remaining, is_managed, expected) in [
+            (2, false, PdbVerdict::Eventually),
+            (2, true, PdbVerdict::Eventually),
+            (1, true, PdbVerdict::IfLifted),
+            (1, false, PdbVerdict::Never),
+        ] {
+            assert_eq!(Pdb { remaining, required: 2, is_managed }.verdict(), expected);
+        }
     }
 
     #[test]

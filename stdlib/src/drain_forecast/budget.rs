@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::ids::{AppId, BudgetId, PodId};
 use super::stranded::Stranded;
+use crate::applications::rules::{Pdb, PdbVerdict};
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
@@ -176,6 +177,11 @@ impl BudgetState {
     /// Returns how many pods it selects, and how many of them must stay healthy.
     pub(super) fn size(&self) -> (i32, i32) {
         (self.pods, self.needed)
+    }
+
+    /// Decides whether it ever allows an eviction after which at best `remaining` pods are Ready.
+    pub(super) fn verdict(&self, remaining: i32) -> PdbVerdict {
+        Pdb { remaining, required: self.needed, is_managed: self.is_managed() }.verdict()
     }
 
     /// Returns how many of its pods can be Ready at the same time.

@@ -11,6 +11,7 @@ use kube::api::{Api, ListParams};
 
 use super::cluster::{Cluster, Objects, PodState};
 use super::ids::{BudgetId, NodeId};
+use crate::applications::rules::PdbVerdict;
 use crate::node::drain::pods::WholePod;
 use crate::verb::*;
 
@@ -116,22 +117,23 @@ impl Cluster {
 
     /// Describes a drain that cannot end: no other node can run some pods, and their budget does not spare so many.
     fn stuck(&self, id: BudgetId, pods: &[&PodState]) -> Option<String> {
-        let mut homeless: BTreeMap<&str, i32> = BTreeMap::new();
+        let mut unschedulable: BTreeMap<&str, i32> = BTreeMap::new();
         for pod in pods {
             let Some(here) = pod.node else { continue };
             let mut others = (0..self.placement.nodes.len()).map(NodeId).filter(|node| *node != here);
             let is_open = |node: NodeId| !api::is_cordoned(&self.placement.nodes[node].object);
             if !others.any(|node| is_open(node) && self.placement.may_use(&pod.demand, node)) {
-                *homeless.entry(self.placement.name(here)).or_default() += 1;
+                *unschedulable.entry(self.placement.name(here)).or_default() += 1;
             }
         }
 
         let budget = &self.budgets[id];
         let (all, needed) = budget.size();
-        let (node, homeless) = homeless.into_iter().find(|(_, homeless)| all - homeless < needed)?;
-        let homeless = count(homeless, "pod");
+        let is_stuck = |pods: i32| budget.verdict(all - pods) != PdbVerdict::Eventually;
+        let (node, unschedulable) = unschedulable.into_iter().find(|(_, pods)| is_stuck(*pods))?;
+        let unschedulable = count(unschedulable, "pod");
         Some(format!(
-            "the drain of {node} cannot finish: no other node can run {homeless} of PDB {budget}, which needs {needed} of {all} healthy"
+            "the drain of {node} cannot finish: no other node can run {unschedulable} of PDB {budget}, which needs {needed} of {all} healthy"
         ))
     }
 }

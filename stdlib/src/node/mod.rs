@@ -2,7 +2,6 @@
 
 use runtime::action::{Verb, verb};
 
-use crate::applications::recovery::WaitApplications;
 use crate::node::package_repository::PackageRepository;
 use crate::node_test::new_node::TryNewNode;
 use crate::node_test::step::TryNode;
@@ -20,6 +19,7 @@ pub(crate) mod reboot;
 pub mod restart_kubelet;
 pub(crate) mod service;
 mod uncordon;
+mod wait_applications;
 pub(crate) mod wait_gpus;
 pub(crate) mod wait_healthy;
 mod wait_pods;
@@ -42,7 +42,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("install", BySource { packages: install::Install, files: install_files::Install }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
-        verb("wait applications", WaitApplications),
+        verb("wait applications", wait_applications::WaitApplications),
         verb("try node", TryNode),
         verb("try new node", TryNewNode),
         verb("wait gpus", wait_gpus::WaitGpus),

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::api::Source;
 use crate::applications::Watch;
+use crate::applications::recovery::node::problem_of_node;
 use crate::health::cluster::Rollouts;
 use crate::health::kubelet_service::{Service, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
@@ -221,7 +222,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
         return Ok(Some(problem.because(cause)));
     }
     if let Some(watch) = Watch::of(cx)
-        && let Some(problem) = watch.problem_of_node(&node).await?
+        && let Some(problem) = problem_of_node(watch, &node).await?
     {
         return Ok(Some(problem));
     }

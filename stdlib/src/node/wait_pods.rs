@@ -9,7 +9,8 @@ use kube::api::{Api, ListParams};
 
 use crate::api::Source;
 use crate::applications::Watch;
-use crate::applications::baseline::Verdict;
+use crate::applications::recovery::owners::judge_owners;
+use crate::applications::wait::Verdict;
 use crate::health::blame;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
@@ -92,7 +93,7 @@ impl Action for WaitPods {
 /// Returns what the step waits for. A run that began before kup 0.4.0 has no watch, and only lists the pods.
 async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Problem> {
     if let Some(watch) = Watch::of(cx) {
-        match watch.judge_owners(cx, &args::words(cx, "owners")?).await? {
+        match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {
             Some(Verdict::Waits(reason)) => return Ok(Some(reason)),
             Some(Verdict::Passes(_)) => return Ok(None),
             None => {}

@@ -8,7 +8,7 @@ use super::look::Look;
 use super::on_host::Tools;
 use super::other_nodes;
 use crate::api::{Source, registry_of};
-use crate::applications::pull::demands_credentials;
+use crate::applications::pre_cordon::pull::demands_credentials;
 use crate::scripts;
 use crate::verb::*;
 

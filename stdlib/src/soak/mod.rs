@@ -14,6 +14,7 @@ use runtime::soak::Soaker;
 
 use crate::api::Source;
 use crate::applications::Watch;
+use crate::applications::health::crashes;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::node_test::repeat;
@@ -162,7 +163,7 @@ impl Soak<'_> {
 
     async fn refuse_crashes(&self) -> Result<()> {
         let Some(watch) = Watch::of(self.cx) else { return Ok(()) };
-        watch.refuse_crashes().await
+        crashes::refuse_crashes(watch).await
     }
 
     async fn checkpoint(&self) -> Result<()> {

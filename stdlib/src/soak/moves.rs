@@ -8,7 +8,8 @@ use engine::soak::{ChosenPod, Phase, Report};
 
 use super::{MOST_NAMED, Soak};
 use crate::api::Source;
-use crate::applications::{PodState, Watch, title};
+use crate::applications::health::crashes;
+use crate::applications::{PodState, Watch, canary, title};
 use crate::node::drain::eviction::{self, EvictionResult, Target};
 use crate::node::drain::losses::Losses;
 use crate::node::drain::permissions::Permissions;
@@ -52,13 +53,13 @@ impl Soak<'_> {
         let mut pods = Vec::new();
         let mut outcomes = Outcomes::default();
         if let Some(watch) = Watch::of(self.cx) {
-            watch.await_pods().await?;
+            canary::await_pods(watch).await?;
             let has_open_canary = self.has_open_canary().await?;
-            for (workload, (name, node)) in watch.newest_pods(workloads) {
-                if watch.runs_on(&workload, &self.task.nodes) {
+            for (workload, (name, node)) in canary::newest_pods(watch, workloads) {
+                if canary::runs_on(watch, &workload, &self.task.nodes) {
                     continue;
                 }
-                let choice = match watch.why_immovable(&workload).await? {
+                let choice = match canary::why_immovable(watch, &workload).await? {
                     Some(why) => Err(why),
                     None if !has_open_canary => Err("the canary is not schedulable"),
                     None => self.evictable_uid(&workload, &name, &node).await?,
@@ -126,8 +127,8 @@ impl Soak<'_> {
         let ports = &self.cx.ports;
         let mut outcomes = Outcomes::default();
         if self.plan.moves_canary_pods() && !self.task.nodes.is_empty() {
-            watch.await_pods().await?;
-            watch.refuse_crashes().await?;
+            canary::await_pods(watch).await?;
+            crashes::refuse_crashes(watch).await?;
             retried(ports, || old_workers::steer_to(self.cx, &self.task.nodes)).await?;
             ports.clock.sleep(next_poll(self.cx, TAINT_DELAY)).await;
 
@@ -150,7 +151,7 @@ impl Soak<'_> {
             return Ok(None);
         }
         // The choice can be older than a pause.
-        if let Some(why) = retried(&self.cx.ports, || watch.why_immovable(&pod.workload)).await? {
+        if let Some(why) = retried(&self.cx.ports, || canary::why_immovable(watch, &pod.workload)).await? {
             return Ok(Some(why.to_string()));
         }
 
@@ -172,17 +173,18 @@ impl Soak<'_> {
     async fn await_scheduler(&self, watch: &Watch, evicted: &[&ChosenPod], outcomes: &mut Outcomes) {
         let clock = &self.cx.ports.clock;
         let end = clock.now() + SCHEDULING_TIME;
-        while clock.now() < end && !evicted.iter().all(|pod| watch.has_scheduled_replacement(pod)) {
+        while clock.now() < end && !evicted.iter().all(|pod| canary::has_scheduled_replacement(watch, pod)) {
             clock.sleep(POLL_INTERVAL).await;
         }
 
-        let newest = watch.newest_pods(&evicted.iter().map(|pod| pod.workload.clone()).collect());
+        let newest = canary::newest_pods(watch, &evicted.iter().map(|pod| pod.workload.clone()).collect());
         for pod in evicted {
-            let outcome = match newest.get(&pod.workload).filter(|_| watch.has_scheduled_replacement(pod)) {
-                Some((_, node)) if self.task.nodes.contains(node) => format!("moved to {node}"),
-                Some((_, node)) => format!("scheduled on {node} instead"),
-                None => "not scheduled yet".to_string(),
-            };
+            let outcome =
+                match newest.get(&pod.workload).filter(|_| canary::has_scheduled_replacement(watch, pod)) {
+                    Some((_, node)) if self.task.nodes.contains(node) => format!("moved to {node}"),
+                    Some((_, node)) => format!("scheduled on {node} instead"),
+                    None => "not scheduled yet".to_string(),
+                };
             outcomes.add(outcome, &pod.workload);
         }
     }
@@ -190,7 +192,7 @@ impl Soak<'_> {
     pub(super) async fn await_moved_pods(&self) -> Result<()> {
         match (Watch::of(self.cx), self.task.nodes.first()) {
             (Some(watch), Some(node)) if !self.task.pods.is_empty() => {
-                watch.await_replacements(node, &self.task.pods, self.waiting).await
+                canary::await_replacements(watch, node, &self.task.pods, self.waiting).await
             }
             _ => Ok(()),
         }

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::api::{Api, ListParams};
 
 use crate::applications::Watch;
+use crate::applications::health::crashes;
 use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
 use crate::verb::*;
@@ -76,7 +77,7 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     }
 
     // A drain gives an old crash loop a new pod, and so a new event.
-    let old = Watch::of(cx).map(|watch| watch.old_crash_loops()).unwrap_or_default();
+    let old = Watch::of(cx).map(crashes::old_crash_loops).unwrap_or_default();
     new.retain(|event| {
         event.reason.as_deref() != Some("BackOff")
             || !suspect_pod(event).is_some_and(|pod| old.contains(&pod))

@@ -17,9 +17,10 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use serde::Serialize;
 
-use crate::applications::baseline::Verdict;
 use crate::applications::health::listed::{self, Workloads};
-use crate::applications::health::{self, Health};
+use crate::applications::health::{self, Health, crashes};
+use crate::applications::recovery::all_workloads::judge_all;
+use crate::applications::wait::Verdict;
 use crate::applications::{Watch, title};
 use crate::checks::MOST_NAMED;
 use crate::components::installers::is_kubeadm;
@@ -274,7 +275,7 @@ fn complete(cx: &Context, now: &Workloads) -> Baseline {
 async fn judge(cx: &Context, before: &Baseline, now: &Workloads) -> Result<Verdict> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
-        return watch.judge_all(cx, before, now, &remark).await;
+        return judge_all(watch, cx, before, now, &remark).await;
     }
 
     let (found, first) = compare(cx, before, now);
@@ -301,7 +302,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
         });
     };
     if let Some(watch) = Watch::of(cx) {
-        watch.refuse_crashes().await?;
+        crashes::refuse_crashes(watch).await?;
     }
     let (Findings { against, notes, .. }, _) = compare(cx, &before, &now);
     if against.is_empty() {
@@ -418,7 +419,7 @@ fn compare<'w>(cx: &Context, before: &Baseline, now: &'w Workloads) -> (Findings
             continue;
         };
 
-        let evidence = row.evidence(cx, name, was);
+        let evidence = row.evidence(cx, Watch::of(cx), name, was);
         if evidence.is_degraded() {
             findings.refuse_text(format!("{text} (was {} of {})", was.ready, was.wanted));
             first = first.or(Some(name.as_str()));

@@ -1,6 +1,18 @@
 //! Reads the error of a dry run. It is a refusal only if the controller would get it too, after the eviction.
 
-use super::{Admission, NO_PERMISSION};
+pub(super) const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc permissions`";
+
+/// The result of a dry run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Admitted,
+    /// The API server's message.
+    Refused(String),
+    /// Why no dry run can tell, such as a missing permission.
+    Untested(String),
+    /// Why the request failed. A retry can help.
+    Unknown(String),
+}
 
 /// Policy engines can print whole reports.
 const LONGEST: usize = 600;

@@ -9,14 +9,13 @@ pub(super) mod replacement;
 
 use runtime::port::Clock;
 
-pub(crate) use self::answer::{failed_webhook, is_lasting};
+use self::answer::NO_PERMISSION;
+pub(crate) use self::answer::{Admission, failed_webhook, is_lasting};
 use self::pace::Series;
 use self::replacement::{REPLICA_SET_USER, Replacement, Sample};
 use super::controller::{parts, title};
 use crate::finding::{ADMISSION, WEBHOOK};
 use crate::verb::*;
-
-const NO_PERMISSION: &str = "kup is not allowed to create pods; see `kup doc permissions`";
 
 /// The warning for a series that has run out of time.
 pub(super) const POSTPONED: &str =
@@ -25,18 +24,6 @@ pub(super) const POSTPONED: &str =
 /// The groups of the controllers' service accounts.
 const CONTROLLER_GROUPS: [&str; 3] =
     ["system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system"];
-
-/// The result of a dry run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
-    Admitted,
-    /// The API server's message.
-    Refused(String),
-    /// Why no dry run can tell, such as a missing permission.
-    Untested(String),
-    /// Why the request failed. A retry can help.
-    Unknown(String),
-}
 
 /// Returns the finding for a refusal. A broken webhook refuses many workloads, and one name accepts them all.
 pub(crate) fn finding(workload: &str, words: &str) -> Finding {

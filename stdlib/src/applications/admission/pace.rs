@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::future::join_all;
 use runtime::port::Clock;
 
-use super::Admission;
+use super::answer::Admission;
 use super::replacement::Sample;
 use crate::applications::controller::parts;
 use crate::verb::*;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
 use crate::applications::controller::{self, Controller, Found, parts};
-use crate::applications::pods::{Pods, Role};
+use crate::applications::watch::pod_cache::{PodCache, Role};
 use crate::verb::*;
 
 pub(super) const REPLICA_SET_USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
@@ -31,42 +31,28 @@ impl Sample {
     }
 }
 
-impl Pods {
-    /// Returns a sample of each workload that loses a ready pod if these nodes are drained.
-    pub(in crate::applications) fn samples<'n>(
-        &self,
-        nodes: impl IntoIterator<Item = &'n str>,
-    ) -> Vec<Sample> {
-        let mut samples = BTreeMap::new();
-        for pod in nodes.into_iter().flat_map(|node| self.on(node)) {
-            let workload = &self.workloads[pod.workload];
-            let name = self.name(pod.workload);
-            let is_protected = workload.role == Role::Moves && workload.is_awaited();
-            if !is_protected || pod.ready_since.is_none() || samples.contains_key(name) {
-                continue;
-            }
-
-            // During a rollout, an old ReplicaSet replaces its own pods.
-            let own = workload.owners.iter().rfind(|owner| pod.name.starts_with(owner.name.as_str()));
-            let Some(owner) = own.or(workload.owners.last()).cloned() else { continue };
-            let is_only_pod = workload.ready == 1;
-            let here = self.present_on(self.node_of(pod).unwrap_or_default()).iter();
-            let ready_here =
-                here.filter(|one| one.workload == pod.workload && one.ready_since.is_some()).count();
-            let is_on_one_node = ready_here >= workload.available() as usize;
-            samples.insert(
-                name,
-                Sample {
-                    workload: name.to_string(),
-                    pod: pod.name.to_string(),
-                    is_only_pod,
-                    is_on_one_node,
-                    owner,
-                },
-            );
+/// Returns a sample of each workload that loses a ready pod if these nodes are drained.
+pub(crate) fn samples<'n>(pods: &PodCache, nodes: impl IntoIterator<Item = &'n str>) -> Vec<Sample> {
+    let mut samples = BTreeMap::new();
+    for pod in nodes.into_iter().flat_map(|node| pods.on(node)) {
+        let workload = &pods.workloads[pod.workload];
+        let name = pods.name(pod.workload);
+        let is_protected = workload.role == Role::Moves && workload.is_awaited();
+        if !is_protected || pod.ready_since.is_none() || samples.contains_key(name) {
+            continue;
         }
-        samples.into_values().collect()
+
+        // During a rollout, an old ReplicaSet replaces its own pods.
+        let own = workload.owners.iter().rfind(|owner| pod.name.starts_with(owner.name.as_str()));
+        let Some(owner) = own.or(workload.owners.last()).cloned() else { continue };
+        let is_only_pod = workload.ready == 1;
+        let here = pods.present_on(pods.node_of(pod).unwrap_or_default()).iter();
+        let ready_here = here.filter(|one| one.workload == pod.workload && one.ready_since.is_some()).count();
+        let is_on_one_node = ready_here >= workload.available() as usize;
+        let (workload, pod) = (name.to_string(), pod.name.to_string());
+        samples.insert(name, Sample { workload, pod, is_only_pod, is_on_one_node, owner });
     }
+    samples.into_values().collect()
 }
 
 /// A new pod.

@@ -1,11 +1,12 @@
 //! Says what each gate finds in a cluster. A gate of the user that finds nothing holds no drain back, so a plan warns of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kube::api::ListParams;
 
-use super::table::{own_rows, text};
-use super::{Gate, Operators};
+use super::operators::{Operators, Wanted};
+use super::table::{Gate, own_rows, text};
+use crate::applications::controller::title;
 use crate::checks::MOST_NAMED;
 use crate::verb::*;
 
@@ -19,8 +20,29 @@ pub(crate) struct Found {
 }
 
 impl Operators {
+    /// Returns what a plan says about the objects of operators: what each gate finds, their problems, and the advice of their rows.
+    pub(crate) async fn for_plan(kube: &kube::Client, own: &str) -> Result<Found> {
+        let mut operators = Operators::default();
+        let mut found = operators.found(kube, own).await?;
+        let objects = operators.objects(kube, own, Wanted::All, Duration::ZERO).await?;
+
+        // Objects with the same problem share a warning.
+        let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for object in objects {
+            let problems =
+                object.problems.keys().map(|problem| format!("{problem}; kup waits only if this gets worse"));
+            for text in problems.chain(object.advice) {
+                by_text.entry(text).or_default().push(title(&object.name));
+            }
+        }
+
+        let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
+        found.warnings.extend(lines.chain(operators.forbidden.into_values()).map(Finding::plain));
+        Ok(found)
+    }
+
     /// Returns what each gate finds. `own` is the text of the user's file.
-    pub(super) async fn found(&mut self, kube: &kube::Client, own: &str) -> Result<Found> {
+    async fn found(&mut self, kube: &kube::Client, own: &str) -> Result<Found> {
         let active = self.rows(kube, own).await?;
         let has_file = !own.is_empty();
         let own = own_rows(own).map_err(Failure::last)?;

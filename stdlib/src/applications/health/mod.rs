@@ -2,14 +2,16 @@
 //! `wait workloads`, `check workloads` and cluster checkpoints all ask [`judge`].
 //!
 //! ```text
-//! listed     workloads as their controllers report them
-//! history    turns pod changes into the journal's history: crashes, rollouts and evictions
-//! evidence   collects what the watch knows about one workload
-//! crashes    holds good pods after one crash, and pauses after the next
+//! listed       workloads as their controllers report them
+//! attribution  finds the pods that fail through no fault of the run
+//! evidence     collects what the watch knows about one workload
+//! history      turns pod changes into the journal's history: crashes, rollouts and evictions
+//! crashes      holds good pods after one crash, and pauses after the next
 //! ```
 
-pub(super) mod crashes;
-mod evidence;
+pub(super) mod attribution;
+pub(crate) mod crashes;
+pub(super) mod evidence;
 pub(super) mod history;
 pub(crate) mod listed;
 

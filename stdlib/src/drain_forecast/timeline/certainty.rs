@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Timeline;
+use crate::applications::rules::PdbVerdict;
 use crate::drain_forecast::ids::{BudgetId, NodeId, PodId};
 use crate::health::lost::Absence;
 
@@ -13,14 +14,14 @@ impl Timeline {
         let pods = &self.cluster.pods;
         let ([id], Some(node)) = (budgets, kept.iter().find_map(|pod| pods[*pod].node)) else { return false };
         let budget = &self.cluster.budgets[*id];
-        // An operator can lift its budget, and `check disruption budgets` judges one that can never be met.
-        if budget.is_managed() || budget.never.is_some() {
+        // `check disruption budgets` judges one that can never be met.
+        if budget.never.is_some() {
             return false;
         }
 
-        let homeless = self.homeless.iter().filter(|pod| pods[**pod].budgets.contains(id));
+        let unschedulable = self.unschedulable.iter().filter(|pod| pods[**pod].budgets.contains(id));
         let mut down: BTreeSet<PodId> =
-            homeless.chain(&budget.unscheduled).chain(&budget.failing).copied().collect();
+            unschedulable.chain(&budget.unscheduled).chain(&budget.failing).copied().collect();
         down.retain(|pod| match pods[*pod].node {
             // The replacement of a failing pod may work.
             Some(_) => {
@@ -30,10 +31,9 @@ impl Timeline {
         });
 
         let down = down.len().max(budget.stranded.lost);
-        let (_, needed) = budget.size();
-        let at_best = budget.most_ready() - down as i32;
         let keeps_ready_pod = kept.iter().any(|pod| pods[*pod].is_ready);
-        down > 0 && at_best - i32::from(keeps_ready_pod) < needed
+        let remaining = budget.most_ready() - down as i32 - i32::from(keeps_ready_pod);
+        down > 0 && budget.verdict(remaining) == PdbVerdict::Never
     }
 
     /// Returns whether a pod could ever run on a node other than the drained one, if that had room.

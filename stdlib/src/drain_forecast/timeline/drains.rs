@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Change, Drain, Pause, Timeline, Timeout, Wait};
-use crate::applications::rules::{Counts, Decision, Missing, OwnPods, PodFacts};
+use crate::applications::rules::{Cordon, Counts, Decision, Missing, OtherDrains, OwnPods, PodFacts};
 use crate::drain_forecast::Pace;
 use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
-use crate::node::drain::kubevirt::{self, Migration};
+use crate::node::drain::kubevirt;
+use crate::node::drain::pods::Migration;
 
 /// The result of a look.
 enum Next {
@@ -112,9 +113,9 @@ impl Timeline {
             let state = &self.apps[*app];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
-            let counts = self.counts(*app);
-            (state.left_recovering > 0 && counts.steady < counts.need)
-                || !counts.can_spare(*own, reserved as u32, || state.taken.keys().any(is_recovering))
+            let others = OtherDrains { reserved: reserved as u32, overlaps: state.left_recovering > 0 };
+            let is_awaited = || state.taken.keys().any(is_recovering);
+            self.counts(*app).cordon(*own, others, is_awaited) != Cordon::Proceed
         };
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
@@ -336,7 +337,7 @@ impl Timeline {
                 self.awaiting_room.insert(node);
                 return Attempt::Kept;
             }
-            Decision::Wait(None) | Decision::Delay => return Attempt::Kept,
+            Decision::Wait(None) | Decision::Delay(_) | Decision::Hold => return Attempt::Kept,
         }
 
         // The rules let the pod go, but the API can still refuse.
@@ -379,7 +380,7 @@ impl Timeline {
                 state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(app).unwrap_or(&0));
             let missing = Missing {
                 is_starting: self.is_starting(*app),
-                is_homeless: state.homeless > 0,
+                is_unschedulable: state.unschedulable > 0,
                 is_drained: !state.taken.is_empty(),
                 ..Missing::default()
             };
@@ -408,14 +409,15 @@ impl Timeline {
             && here.is_some_and(|ready| *ready as u32 >= counts.need.max(2))
             && self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand);
 
-        let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_replaced: false, is_pinned };
-        counts.round(facts, || Missing {
+        let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_pinned, ..PodFacts::default() };
+        let missing = Missing {
             is_ending: state.ending > 0,
             is_starting: self.is_starting(app),
-            is_homeless: state.homeless > 0,
+            is_unschedulable: state.unschedulable > 0,
             is_drained: state.taken.values().sum::<usize>() > state.reserved,
             quiet: Duration::from_millis(self.now - state.changed_at),
-        })
+        };
+        counts.eviction(facts, missing)
     }
 
     /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete.

@@ -1,4 +1,4 @@
-//! The order of evictions around mutating webhooks, as `applications/injectors.rs` keeps it in a run.
+//! The order of evictions around mutating webhooks, as `applications/eviction/injectors.rs` keeps it in a run.
 
 use super::{Drain, Timeline};
 use crate::applications::rules::InjectorOutage;
@@ -27,18 +27,18 @@ impl Timeline {
         let stopped = || {
             self.cluster.injectors().filter_map(|(one, servers)| Some((one, self.stopped_server(servers)?)))
         };
-        let is_homeless = |app: AppId| {
+        let is_unschedulable = |app: AppId| {
             let state = &self.apps[app];
-            state.homeless > 0 && state.starting + state.settling == 0
+            state.unschedulable > 0 && state.starting + state.settling == 0
         };
         let returns = |other: &NodeId| *other != node && self.cluster.placement.nodes[*other].comes_back;
 
         for (_, app) in stopped().filter(|(injector, _)| self.cluster.is_client(*injector, pod)) {
             let outage = InjectorOutage {
-                is_homeless: is_homeless(app),
+                is_unschedulable: is_unschedulable(app),
                 expects_node: self.apps[app].taken.keys().any(returns),
                 is_drain_awaited: stopped()
-                    .any(|(_, one)| is_homeless(one) && self.apps[one].taken.contains_key(&node)),
+                    .any(|(_, one)| is_unschedulable(one) && self.apps[one].taken.contains_key(&node)),
             };
             if outage.holds_clients() {
                 return Some(app);

@@ -49,7 +49,7 @@ pub struct Timeline {
     /// The new pods that get their nodes at the end of this moment.
     created: Vec<PodId>,
     /// The new pods for which no node has room.
-    homeless: Vec<PodId>,
+    unschedulable: Vec<PodId>,
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<PodId>,
     /// The steps that wait for pods, by their node.
@@ -167,7 +167,7 @@ struct AppState {
     /// The pods that are Ready, but not yet for long enough.
     settling: usize,
     starting: usize,
-    homeless: usize,
+    unschedulable: usize,
     ending: usize,
     /// The ready pods on cordoned nodes.
     reserved: usize,
@@ -265,7 +265,7 @@ impl Timeline {
         for id in (0..timeline.cluster.pods.len()).map(PodId) {
             let pod = &timeline.cluster.pods[id];
             if pod.node.is_none() && pod.is_replaced {
-                timeline.add_homeless(id);
+                timeline.add_unschedulable(id);
             }
         }
         timeline

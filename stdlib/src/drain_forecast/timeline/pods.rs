@@ -97,11 +97,11 @@ impl Timeline {
         state.is_out = !state.comes_back;
         self.due.append(&mut self.awaiting_room);
 
-        for pod in self.take_homeless() {
+        for pod in self.take_unschedulable() {
             if self.cluster.placement.fits(&self.cluster.pods[pod].demand, node) {
                 self.start(pod, node);
             } else {
-                self.add_homeless(pod);
+                self.add_unschedulable(pod);
             }
         }
     }
@@ -159,21 +159,21 @@ impl Timeline {
         let node = self.cluster.placement.find(&self.cluster.pods[pod].demand);
         match node {
             Some(node) => self.start(pod, node),
-            None => self.add_homeless(pod),
+            None => self.add_unschedulable(pod),
         }
         node.is_some()
     }
 
-    pub(super) fn add_homeless(&mut self, pod: PodId) {
-        self.homeless.push(pod);
-        self.apps[self.cluster.pods[pod].app].homeless += 1;
+    pub(super) fn add_unschedulable(&mut self, pod: PodId) {
+        self.unschedulable.push(pod);
+        self.apps[self.cluster.pods[pod].app].unschedulable += 1;
     }
 
-    pub(super) fn take_homeless(&mut self) -> Vec<PodId> {
-        for pod in &self.homeless {
-            self.apps[self.cluster.pods[*pod].app].homeless -= 1;
+    pub(super) fn take_unschedulable(&mut self) -> Vec<PodId> {
+        for pod in &self.unschedulable {
+            self.apps[self.cluster.pods[*pod].app].unschedulable -= 1;
         }
-        std::mem::take(&mut self.homeless)
+        std::mem::take(&mut self.unschedulable)
     }
 
     /// Adds why a new pod cannot start to the record of the drain that has evicted the old one.

@@ -150,7 +150,7 @@ impl Timeline {
         for (node, name) in cordoned {
             // Only the pods count that could start if a person uncordoned the node.
             self.cluster.placement.nodes[node].is_out = false;
-            for pod in self.homeless.iter().map(|pod| &self.cluster.pods[*pod]) {
+            for pod in self.unschedulable.iter().map(|pod| &self.cluster.pods[*pod]) {
                 let mut shortages =
                     self.records.iter_mut().rev().filter_map(|record| record.short.get_mut(&pod.app));
                 if self.cluster.placement.fits(&pod.demand, node)

@@ -38,7 +38,7 @@ pub(in crate::drain_forecast) struct BlockedPods {
 impl Timeline {
     /// Helps a run in which all steps wait. Drains first give way to each other, as they do in a run.
     pub fn unblock(&mut self) {
-        for pod in self.take_homeless() {
+        for pod in self.take_unschedulable() {
             self.place(pod);
         }
         if self.next_change().is_some() || self.give_way() {
@@ -87,7 +87,7 @@ impl Timeline {
     fn stalled_node(&self) -> Option<NodeId> {
         let pods = &self.cluster.pods;
         let without_room: BTreeSet<&[BudgetId]> =
-            self.homeless.iter().map(|pod| pods[*pod].budgets.as_slice()).collect();
+            self.unschedulable.iter().map(|pod| pods[*pod].budgets.as_slice()).collect();
 
         let mut ranked = Vec::new();
         for (node, task) in &self.tasks {
@@ -177,7 +177,7 @@ impl Timeline {
         // Find out why the budgets lack pods: a new one finds no node, or a webhook refuses it.
         let cluster = &self.cluster;
         let is_own = |pod: &&PodId| cluster.pods[**pod].budgets.iter().any(|budget| budgets.contains(budget));
-        let homeless = self.homeless.iter().find(is_own);
+        let unschedulable = self.unschedulable.iter().find(is_own);
         let refused = self.refused.iter().find(is_own);
         // A webhook that did not answer before the run refuses all new pods, and has perhaps refused some already.
         let answered = cluster.answered();
@@ -187,7 +187,7 @@ impl Timeline {
 
         let text = if let [budget] = budgets[..] {
             let budget = &cluster.budgets[budget];
-            let why = match homeless.or(refused) {
+            let why = match unschedulable.or(refused) {
                 Some(pod) => Some(self.why_waiting(*pod)),
                 None if budget.lacks_pods() => webhook.map(no_answer),
                 None => None,
@@ -206,7 +206,7 @@ impl Timeline {
             drain: drain.record,
             text,
             webhook: webhook.map(str::to_string),
-            lacks_room: budgets.len() == 1 && homeless.is_some(),
+            lacks_room: budgets.len() == 1 && unschedulable.is_some(),
             is_certain: self.is_certain(&budgets, pods),
             could_surge: drain.options.has_rounds && pods.iter().all(could_surge),
             loosening,
@@ -261,7 +261,7 @@ impl Timeline {
         // A waiting pod could have got the node of a moved one, so it goes first. A pod that a webhook refuses gets no node.
         let mut order: Vec<PodId> = Vec::new();
         if !moved.is_empty() {
-            order.extend(self.homeless.iter().copied().filter(|pod| !all[*pod].counts_for(budget)));
+            order.extend(self.unschedulable.iter().copied().filter(|pod| !all[*pod].counts_for(budget)));
         }
         own.extend(moved);
         order.extend(&own);
@@ -283,7 +283,7 @@ impl Timeline {
             if let Some(drain) = &task.drain
                 && drain.options.has_rounds
                 && let Some(pod) =
-                    drain.pods.iter().find(|pod| self.apps[self.cluster.pods[**pod].app].homeless > 0)
+                    drain.pods.iter().find(|pod| self.apps[self.cluster.pods[**pod].app].unschedulable > 0)
             {
                 kept.push((*node, *pod));
             }

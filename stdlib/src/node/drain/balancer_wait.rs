@@ -4,7 +4,7 @@
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
 use crate::api::{LiveNode, Source};
-use crate::applications::Watch;
+use crate::applications::{Drains, Watch};
 use crate::scheduling::{balancers, marks};
 use crate::verb::*;
 
@@ -15,11 +15,11 @@ pub(super) async fn add_marks(
     node: &str,
     work: &mut DrainState,
 ) -> Result<()> {
-    let Some(watch) = Watch::of(cx) else { return Ok(()) };
-    let marks = watch.marks_of(node);
+    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    let marks = drains.watch.labels_for(node);
 
     // The request comes first: after a failure, a second try would find the label, and would not wait.
-    let has_traffic = marks.contains(api::NO_TRAFFIC) && !watch.balancers_with_address().await?.is_empty();
+    let has_traffic = marks.contains(api::NO_TRAFFIC) && !drains.balancers.with_address().await?.is_empty();
     if marks::add(kube, node, &marks).await? && has_traffic {
         work.leaves_balancers = Some(cx.ports.clock.wall() + DrainArgs::of(cx)?.balancer_wait);
     }
@@ -28,7 +28,7 @@ pub(super) async fn add_marks(
 
 /// Returns whether a drain was interrupted between its cordon and the label for load balancers.
 pub(super) fn lacks_label(cx: &Context, node: &LiveNode) -> bool {
-    let is_wanted = Watch::of(cx).is_some_and(|watch| watch.marks_of(&node.name).contains(api::NO_TRAFFIC));
+    let is_wanted = Watch::of(cx).is_some_and(|watch| watch.labels_for(&node.name).contains(api::NO_TRAFFIC));
     is_wanted && node.cordoned_by.is_some() && !node.has_marks.contains(&api::NO_TRAFFIC)
 }
 
@@ -39,8 +39,8 @@ pub(super) async fn leave_late(
     node: &str,
     work: &mut DrainState,
 ) -> Result<()> {
-    let Some(watch) = Watch::of(cx) else { return Ok(()) };
-    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else { return Ok(()) };
+    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    let Some(since) = Box::pin(drains.balancers.exclude_during_drain(node)).await? else { return Ok(()) };
 
     work.leaves_balancers = work.leaves_balancers.max(Some(since + DrainArgs::of(cx)?.balancer_wait));
     let pods = pods_on(kube, node, Source::Cache).await?;
@@ -49,14 +49,14 @@ pub(super) async fn leave_late(
 
 /// Checks that the load balancers can do without an empty node.
 pub(super) async fn check_spare(cx: &Context, node: &str) -> Result<()> {
-    let Some(watch) = Watch::of(cx) else { return Ok(()) };
-    Box::pin(watch.check_last_serving_node(cx, node)).await
+    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    Box::pin(drains.balancers.check_last_serving_node(cx, node)).await
 }
 
 /// Makes the last decision for a drain whose earlier attempt has emptied the node. Such a drain ends with its check.
 pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
-    let Some(watch) = Watch::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
-    let Some(since) = Box::pin(watch.exclude_during_drain(node)).await? else {
+    let Some(drains) = Drains::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
+    let Some(since) = Box::pin(drains.balancers.exclude_during_drain(node)).await? else {
         return check_spare(cx, node).await;
     };
 
@@ -72,10 +72,10 @@ pub(super) async fn delay_pods(
     work: &mut DrainState,
     pods: &[DrainedPod],
 ) -> Result<()> {
-    let (Some(watch), Some(until)) = (Watch::of(cx), work.leaves_balancers) else { return Ok(()) };
+    let (Some(drains), Some(until)) = (Drains::of(cx), work.leaves_balancers) else { return Ok(()) };
     let Some(why) = reason(work, node, cx.ports.clock.wall()) else { return Ok(()) };
 
-    let services = watch.balancers_with_address().await?;
+    let services = drains.balancers.with_address().await?;
     for victim in &mut work.pods {
         let Some(pod) = victim.find(pods) else { continue };
         if services.iter().any(|service| balancers::may_reach(service, &pod.target.namespace, &pod.labels)) {

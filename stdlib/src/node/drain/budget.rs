@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
+use crate::applications::eviction::placement::cordoned_for;
 use crate::applications::lacks_surge;
+use crate::applications::rules::{Pdb, PdbVerdict};
 use crate::health;
 use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, or_bypass, spare_one};
-use crate::scheduling::cordon::CORDONED;
-use crate::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;
 use crate::workload::Workload;
 
@@ -55,7 +55,7 @@ pub(super) async fn causes(
     {
         culprit.blocks = drained.to_string();
     }
-    let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
+    let allows_none = budget.status.is_some() && at_best(budget).verdict() != PdbVerdict::Eventually;
     Some((causes, if allows_none { only_own() } else { nodes }))
 }
 
@@ -79,24 +79,6 @@ async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Prob
         return Some(reason.blaming(Culprit::node(node).down()));
     }
     None
-}
-
-/// Returns the other nodes that kup drains and that may take a pod for which there is no node now. It starts when one of them is back.
-pub(super) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Result<Vec<String>> {
-    let pending =
-        || pods.iter().filter(|pod| health::pod::unschedulable(pod).is_some()).flat_map(|pod| &pod.spec);
-    if pending().next().is_none() {
-        return Ok(Vec::new());
-    }
-
-    let cordoned = ListParams::default().fields("spec.unschedulable=true");
-    let nodes = api::list("list the cordoned nodes", &Api::<Node>::all(kube.clone()), cordoned).await?;
-    let may_take = |node: &&Node| {
-        let is_ours = api::annotation(&node.metadata, CORDONED).is_some();
-        is_ours && pending().any(|spec| is_tolerated(node, spec) && is_selected(node, spec))
-    };
-    let names = nodes.iter().filter(may_take).filter_map(|node| node.metadata.name.clone());
-    Ok(names.filter(|name| name != drained).collect())
 }
 
 /// Returns the first pod that is not Ready, with its causes. `cordoned` are the nodes that may take a pod without a node.
@@ -151,21 +133,30 @@ fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Problem
     )
 }
 
+/// Returns the numbers of a PDB whose pods are all Ready.
+fn at_best(budget: &PodDisruptionBudget) -> Pdb {
+    let status = budget.status.clone().unwrap_or_default();
+    Pdb {
+        remaining: status.expected_pods.unwrap_or_default() - 1,
+        required: status.desired_healthy.unwrap_or_default(),
+        is_managed: budget_operators::owner_of(budget).is_some(),
+    }
+}
+
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.
 async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBudget, pods: &[Pod]) -> Reason {
-    let status = budget.status.as_ref();
-    let expected = status.and_then(|status| status.expected_pods).unwrap_or_default();
-    let needed = status.and_then(|status| status.desired_healthy).unwrap_or_default();
+    let pdb = at_best(budget);
+    let expected = pdb.remaining + 1;
     let reason = Reason::from(match usize::try_from(expected) {
         Ok(expected) if pods.len() < expected => {
             return format!("{} of its {expected} pods exist", pods.len()).into();
         }
-        Ok(1) if needed >= 1 => "it never allows its only pod to be evicted".to_string(),
-        Ok(2..) if needed >= expected => format!("it allows none of its {expected} pods to be evicted"),
-        _ => return Reason::default(),
+        _ if expected < 1 || pdb.verdict() == PdbVerdict::Eventually => return Reason::default(),
+        Ok(1) => "it never allows its only pod to be evicted".to_string(),
+        _ => format!("it allows none of its {expected} pods to be evicted"),
     });
     // An operator would undo a change of its budget.
-    if budget_operators::owner_of(budget).is_some() {
+    if pdb.verdict() == PdbVerdict::IfLifted {
         return reason;
     }
 

@@ -2,9 +2,9 @@
 
 use futures::{StreamExt, TryStreamExt};
 
+use super::filters::sort_pods;
 use super::losses::Losses;
 use super::permissions::Permissions;
-use super::sort_pods;
 use crate::inventory;
 use crate::verb::*;
 

@@ -2,10 +2,11 @@
 //! are those of kubectl. The first filter that decides not to delete a pod ends the chain.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::losses::Losses;
-use super::permissions::Permissions;
-use super::pods::DrainedPod;
+use super::kubevirt;
+use super::pods::{DrainedPod, daemon_sets, pods_on};
+use crate::api::Source;
 use crate::verb::*;
 
 /// The additional evictions that the playbook allows.
@@ -29,7 +30,7 @@ pub(crate) struct SortedPods {
     pub(crate) evict: Vec<DrainedPod>,
     /// The pods that stay: pods of a DaemonSet, and static pods.
     pub(crate) stay: Vec<DrainedPod>,
-    daemon_sets: BTreeSet<String>,
+    pub(super) daemon_sets: BTreeSet<String>,
 }
 
 const LOCAL_STORAGE: &str = "these pods have emptyDir data";
@@ -74,20 +75,14 @@ impl SortedPods {
         let (stay, evict) = pods.into_iter().partition(stays);
         SortedPods { evict, stay, daemon_sets }
     }
+}
 
-    /// Adds what the drain of the node would destroy.
-    pub(crate) fn add_losses(&self, node: &str, permissions: &Permissions, losses: &mut Losses) {
-        for pod in &self.evict {
-            losses.add(node, pod, &self.daemon_sets, permissions);
-        }
-    }
-
-    /// Returns the same. Fails if a single pod must not be evicted, and the drain then evicts none at all.
-    pub(super) fn allowed_losses(&self, node: &str, permissions: &Permissions) -> Result<Losses> {
-        let mut losses = Losses::default();
-        self.add_losses(node, permissions, &mut losses);
-        losses.refusal().map_or(Ok(losses), Err)
-    }
+/// Lists the pods of a node and sorts them.
+pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: Source) -> Result<SortedPods> {
+    let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
+    let mut pods = Arc::unwrap_or_clone(pods);
+    kubevirt::describe(kube, &mut pods).await?;
+    Ok(SortedPods::new(pods, daemon_sets))
 }
 
 /// Decides what a drain does with a pod. `daemon_sets` has the `namespace/name` of all existing DaemonSets.
@@ -157,7 +152,7 @@ mod tests {
     }
 
     fn refusal(pod: DrainedPod) -> Failure {
-        SortedPods::new(vec![pod], BTreeSet::new()).allowed_losses("w1", &Permissions::default()).unwrap_err()
+        SortedPods::new(vec![pod], BTreeSet::new()).allowed_losses("w1", &Default::default()).unwrap_err()
     }
 
     #[test]

@@ -2,8 +2,7 @@
 
 use engine::problem::culprit::ABSENCE;
 
-use super::overdue;
-use super::pods::DrainedPod;
+use super::pods::{DrainedPod, overdue};
 use super::work::DrainState;
 use crate::api::LiveNode;
 use crate::health;
@@ -38,8 +37,8 @@ pub(super) async fn problem(
     if waited < ABSENCE { Ok(Some(failure.reason())) } else { Err(failure) }
 }
 
-/// Returns whether a drain must end after one round, because no pod can end before the playbook or a rollback has repaired
-/// the kubelet. Further rounds would never come: a StatefulSet replaces no pod that has not ended.
+/// Returns whether a drain must end after one pass, because no pod can end before the playbook or a rollback has repaired
+/// the kubelet. Further passes would never come: a StatefulSet replaces no pod that has not ended.
 pub(super) fn awaits_repair(cx: &Context, node: &LiveNode) -> Result<bool> {
     let is_silent = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
     Ok(is_silent && (cx.repairs_node || DrainArgs::of(cx)?.repairs_kubelet))

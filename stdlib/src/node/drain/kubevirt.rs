@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use kube::api::ListParams;
 
-use super::pods::DrainedPod;
+use super::pods::{DrainedPod, Migration};
 use crate::verb::*;
 
 /// What helps if KubeVirt denies the eviction of a machine.
@@ -14,15 +14,6 @@ pub(crate) const FIX: &str =
 
 /// The right without which kup treats the pod of a machine like any other pod.
 pub(crate) const RIGHT: &str = "list virtualmachineinstances.kubevirt.io";
-
-/// The fate of a machine that an eviction does not shut down.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Migration {
-    /// It moves to another node while it runs.
-    Live,
-    /// It must migrate and cannot, so KubeVirt denies each eviction. The text names the machine and the cause.
-    Denied(String),
-}
 
 /// Returns the name of the machine that a pod runs.
 pub(crate) fn machine_of(pod: &DrainedPod) -> Option<&str> {

@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims;
-use super::filters::{AllowedEvictions, PodAction, allow_emptydir, allow_unmanaged, verdict};
+use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
 use super::permissions::Permissions;
-use super::pods::DrainedPod;
+use super::pods::{DrainedPod, claims};
 use crate::verb::*;
 
 /// How many applications or pods a sentence names.
@@ -135,6 +134,22 @@ impl Loss {
                 !emptydir.seems_temporary && (!self.has_persistent_volume || emptydir.path.contains("data"));
             self.paths.insert(emptydir.path.clone(), may_hold_data);
         }
+    }
+}
+
+impl SortedPods {
+    /// Adds what the drain of the node would destroy.
+    pub(crate) fn add_losses(&self, node: &str, permissions: &Permissions, losses: &mut Losses) {
+        for pod in &self.evict {
+            losses.add(node, pod, &self.daemon_sets, permissions);
+        }
+    }
+
+    /// Returns the same. Fails if a single pod must not be evicted, and the drain then evicts none at all.
+    pub(super) fn allowed_losses(&self, node: &str, permissions: &Permissions) -> Result<Losses> {
+        let mut losses = Losses::default();
+        self.add_losses(node, permissions, &mut losses);
+        losses.refusal().map_or(Ok(losses), Err)
     }
 }
 

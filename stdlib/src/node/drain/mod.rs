@@ -1,5 +1,5 @@
 //! `drain`: cordons a node and evicts the same pods as `kubectl drain --ignore-daemonsets`. Then it waits until the pods are
-//! gone and their volumes are detached. A pod that waits for its round does not delay the others. Neither does one that waits for a
+//! gone and their volumes are detached. A pod that waits for its workload does not delay the others. Neither does one that waits for a
 //! disruption budget, as soon as a new pod for this budget has a node.
 //!
 //! Before the first eviction, it can keep the cordon and wait for the end of Jobs and of pods without a controller. Pods that need
@@ -8,29 +8,25 @@
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
 
-use std::sync::Arc;
-
 use engine::problem::Awaited;
-use k8s_openapi::api::core::v1::{Pod, Volume};
+use k8s_openapi::api::core::v1::Pod;
 use runtime::pod;
 
 use crate::api::Source;
-use crate::applications::Watch;
+use crate::applications::{Drains, Watch};
 use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::may_take;
 use crate::verb::*;
-use eviction::EvictionResult;
 use filters::SortedPods;
+pub(crate) use filters::sort_pods;
 use permissions::Permissions;
-use pods::{DrainedPod, daemon_sets, pods_on};
-use rounds::Turn;
-use work::{DrainState, PodToEvict};
+use pods::{DrainedPod, overdue, pods_on};
+use work::{DrainState, POLL_INTERVAL, PodToEvict};
 
 mod balancer_wait;
 mod budget;
 pub(crate) mod by_provider;
-mod bypass;
 mod contents;
 pub(crate) mod eviction;
 pub(crate) mod filters;
@@ -38,23 +34,17 @@ mod kubelet;
 pub(crate) mod kubevirt;
 pub(crate) mod left_out;
 pub(crate) mod losses;
+mod pass;
 pub(crate) mod permissions;
 pub(crate) mod pods;
 pub(crate) mod remaining;
-mod rounds;
 pub(crate) mod surge;
 mod volumes;
 mod watched;
 mod work;
 
-/// How often the node is polled.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The same while the drain waits for Jobs, which can take hours.
+/// How often the node is polled while the drain waits for Jobs, which can take hours.
 const JOB_POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// How long after its grace period a pod counts as stuck.
-const SLACK: Duration = Duration::from_secs(10);
 
 pub(crate) struct Drain;
 
@@ -90,8 +80,9 @@ impl Action for Drain {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
-        rounds::ensure_room(cx, &kube, name).await?;
-        rounds::note_pinned_workloads(cx, &kube, name).await?;
+        if let Some(drains) = Drains::of(cx) {
+            drains.evictions.prepare(cx, name).await?;
+        }
 
         let mut work = DrainState::default();
         if let Some(reason) = begin_drain(cx, &kube, name, &mut work).await? {
@@ -220,7 +211,7 @@ async fn step(
     if let Some(pod) = pods.iter().find(|pod| own == Some(pod.target.uid.as_str())) {
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
-    evict_round(cx, kube, node, work, &pods, own, now).await?;
+    pass::evict_due(cx, kube, node, work, &pods, own, now).await?;
     if let Some(node) = &object
         && kubelet::awaits_repair(cx, node)?
     {
@@ -235,59 +226,6 @@ async fn step(
         return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
     }
     Ok(Some(reason(cx, work, node, &pods, now, own)))
-}
-
-/// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
-async fn evict_round(
-    cx: &Context,
-    kube: &kube::Client,
-    node: &str,
-    work: &mut DrainState,
-    pods: &[DrainedPod],
-    own: Option<&str>,
-    now: Duration,
-) -> Result<()> {
-    let grace = DrainArgs::of(cx)?.grace_seconds();
-    let postponed = rounds::postpone(cx, work, pods, own).await?;
-    let waits = waits_for_others(work, pods, own);
-    let is_next = |victim: &PodToEvict| {
-        victim.is_kept(pods) && !waits(victim) && !postponed.contains(&victim.target.uid)
-    };
-    let is_due = |victim: &PodToEvict| victim.retry <= now && is_next(victim);
-    let kept: Vec<String> =
-        work.pods.iter().filter(|victim| is_next(victim)).map(|victim| victim.target.uid.clone()).collect();
-    let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
-    let mut in_round = Vec::new();
-    let mut blocked_by = Vec::new();
-    for at in due {
-        match rounds::turn(cx, kube, node, &work.pods[at], &kept).await? {
-            Turn::Now(version) => in_round.push((at, version)),
-            Turn::Later(why, nodes) => {
-                work.pods[at].why = why;
-                blocked_by.extend(nodes);
-            }
-        }
-    }
-    let evict = |(at, version): (usize, Option<String>)| {
-        let target = &work.pods[at].target;
-        async move {
-            let answer = eviction::evict(kube, target, grace, version.as_deref()).await;
-            if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
-                Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
-            }
-            (at, version, answer)
-        }
-    };
-    let mut answers = Vec::new();
-    for (at, version, answer) in futures::future::join_all(in_round.into_iter().map(evict)).await {
-        let target = &work.pods[at].target;
-        answers.push((at, bypass::after_eviction(cx, kube, target, version.as_deref(), answer).await?));
-    }
-    note_answers(cx, kube, node, work, pods, answers, now).await?;
-    if !blocked_by.is_empty() {
-        work.blocked_by = blocked_by;
-    }
-    Ok(())
 }
 
 /// Ends a drain whose pods are gone, if its node is still cordoned and has no new pods. `pods` is a current list.
@@ -322,69 +260,6 @@ async fn finish(
     };
     let awaited = begin_drain(cx, kube, node, work).await?;
     Ok(awaited.or_else(|| Some(format!("{why}, so the drain starts over").into())))
-}
-
-/// Adds the answers to evictions to the state. Each answer has the index of its pod.
-async fn note_answers(
-    cx: &Context,
-    kube: &kube::Client,
-    node: &str,
-    work: &mut DrainState,
-    pods: &[DrainedPod],
-    answers: Vec<(usize, EvictionResult)>,
-    now: Duration,
-) -> Result<()> {
-    // kup looks up the cause for the first blocked pod only, because only this one is shown.
-    let first = work.pods.iter().position(|victim| victim.is_kept(pods));
-    if first.is_none_or(|first| answers.iter().any(|(at, _)| *at == first)) {
-        work.blocked_by.clear();
-    }
-    let mut gone = Vec::new();
-    let mut held = None;
-    for (at, answer) in answers {
-        let victim = &mut work.pods[at];
-        match answer {
-            EvictionResult::Accepted => victim.evicted = true,
-            EvictionResult::Gone => gone.push(victim.target.clone()),
-            EvictionResult::Later(why, wait) => {
-                victim.why = why.into();
-                victim.retry = now + wait;
-            }
-            EvictionResult::Held(budget, why, wait) => {
-                victim.why = why.into();
-                victim.retry = now + wait;
-                held = held.or(Some((victim.target.clone(), budget)));
-            }
-            EvictionResult::Refused(failure) => return Err(failure),
-        }
-    }
-    work.pods.retain(|victim| !gone.contains(&victim.target));
-    if let Some(first) = work.pods.iter_mut().find(|victim| victim.is_kept(pods))
-        && let Some((target, budget)) = held.filter(|(target, _)| *target == first.target)
-    {
-        let (mut causes, nodes) =
-            budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
-        if causes.culprit.is_none()
-            && causes.advice.is_none()
-            && let Some(watch) = Watch::of(cx)
-        {
-            causes = causes.because(watch.failed_create_beside(&target.uid).await);
-        }
-        first.why = first.why.clone().because(causes);
-        work.blocked_by = nodes;
-    }
-    Ok(())
-}
-
-/// Returns a check whether a pod is the one of kup, and must wait because others are still there.
-fn waits_for_others<'p>(
-    work: &DrainState,
-    pods: &[DrainedPod],
-    own: Option<&'p str>,
-) -> impl Fn(&PodToEvict) -> bool + use<'p> {
-    let is_own = move |victim: &PodToEvict| own == Some(victim.target.uid.as_str());
-    let has_others = work.pods.iter().any(|victim| !is_own(victim) && victim.find(pods).is_some());
-    move |victim| has_others && is_own(victim)
 }
 
 /// Delays the eviction of `own`, the pod of kup, while no other node can run it. Only kup uncordons the nodes, so the run could
@@ -426,12 +301,12 @@ fn reason(
     let culprit = |pod: &eviction::Target| {
         Culprit::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
-    let waits = waits_for_others(work, pods, own);
+    let waits = pass::waits_for_others(work, pods, own);
     let there = work.pods.iter().filter(|victim| victim.find(pods).is_some() && !waits(victim));
     let there: Vec<&PodToEvict> = there.collect();
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
-        let others = held.iter().skip(1).filter(|victim| !rounds::is_postponed(victim)).count();
+        let others = held.iter().skip(1).filter(|victim| !pass::is_postponed(victim)).count();
         let pod = format!("pod {}{}", first.target, and_more(1 + others));
         let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
         let culprit =
@@ -457,31 +332,6 @@ fn reason(
         [one] => format!("pod {} is Terminating", one.target).into(),
         many => format!("{} pods are Terminating", many.len()).into(),
     }
-}
-
-/// Returns whether a pod has not ended within its grace period.
-fn overdue(pod: &DrainedPod, now: Duration) -> bool {
-    let end = pod.end.as_ref().map(|end| i128::from(end.0.as_second()));
-    end.is_some_and(|end| end + i128::from(SLACK.as_secs()) < i128::from(now.as_secs()))
-}
-
-/// Lists the pods of a node and sorts them.
-pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: Source) -> Result<SortedPods> {
-    let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
-    let mut pods = Arc::unwrap_or_clone(pods);
-    kubevirt::describe(kube, &mut pods).await?;
-    Ok(SortedPods::new(pods, daemon_sets))
-}
-
-/// Returns the namespace and name of each volume claim of a pod. The claim of a generic ephemeral
-/// volume is named after the pod and the volume.
-pub(crate) fn claims(pod: &DrainedPod) -> Vec<(String, String)> {
-    let claim = |volume: &Volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
-        (Some(claim), _) => Some(claim.claim_name.clone()),
-        (None, Some(_)) => Some(format!("{}-{}", pod.target.name, volume.name)),
-        (None, None) => None,
-    };
-    pod.volumes.iter().filter_map(claim).map(|name| (pod.target.namespace.clone(), name)).collect()
 }
 
 /// Names the pod that may take longest to end, if that is longer than the drain waits.

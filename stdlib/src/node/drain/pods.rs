@@ -14,7 +14,6 @@ use serde_json::value::RawValue;
 
 use super::contents::Contents;
 use super::eviction::Target;
-use super::kubevirt::Migration;
 use crate::api::PodObject;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
@@ -158,6 +157,35 @@ impl DrainedPod {
     pub(crate) fn of(pod: &Pod) -> DrainedPod {
         serde_json::from_str(&json!(pod).to_string()).unwrap()
     }
+}
+
+/// The fate of a KubeVirt machine that an eviction does not shut down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Migration {
+    /// It moves to another node while it runs.
+    Live,
+    /// It must migrate and cannot, so KubeVirt denies each eviction. The text names the machine and the cause.
+    Denied(String),
+}
+
+/// How long after its grace period a pod counts as stuck.
+const SLACK: Duration = Duration::from_secs(10);
+
+/// Returns whether a pod has not ended within its grace period.
+pub(super) fn overdue(pod: &DrainedPod, now: Duration) -> bool {
+    let end = pod.end.as_ref().map(|end| i128::from(end.0.as_second()));
+    end.is_some_and(|end| end + i128::from(SLACK.as_secs()) < i128::from(now.as_secs()))
+}
+
+/// Returns the namespace and name of each volume claim of a pod. The claim of a generic ephemeral
+/// volume is named after the pod and the volume.
+pub(super) fn claims(pod: &DrainedPod) -> Vec<(String, String)> {
+    let claim = |volume: &Volume| match (&volume.persistent_volume_claim, &volume.ephemeral) {
+        (Some(claim), _) => Some(claim.claim_name.clone()),
+        (None, Some(_)) => Some(format!("{}-{}", pod.target.name, volume.name)),
+        (None, None) => None,
+    };
+    pod.volumes.iter().filter_map(claim).map(|name| (pod.target.namespace.clone(), name)).collect()
 }
 
 #[cfg(test)]

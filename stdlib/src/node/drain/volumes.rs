@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
-use super::claims;
 use super::filters::SortedPods;
+use super::pods::claims;
 use super::work::DrainState;
-use crate::applications::Watch;
+use crate::applications::Drains;
 use crate::scheduling::attachments::Attachments;
 use crate::verb::*;
 
@@ -31,8 +31,8 @@ pub(super) async fn wait(
         return Ok(None);
     }
 
-    let mut held = match Watch::of(cx) {
-        Some(watch) => watch.attachments.lock().await.of(cx, kube, node).await?,
+    let mut held = match Drains::of(cx) {
+        Some(drains) => drains.attachments.lock().await.of(cx, kube, node).await?,
         None => Attachments::default().of(cx, kube, node).await?,
     };
     held.retain(|volume| work.volumes.contains(volume));

@@ -5,6 +5,9 @@ use super::eviction::Target;
 use super::pods::DrainedPod;
 use crate::verb::*;
 
+/// How often the node is polled.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The field of the handle with [`DrainState::blocked_by`].
 pub(super) const BLOCKED_BY: &str = "blocked_by";
 
@@ -25,7 +28,7 @@ pub(crate) struct DrainState {
     pub(crate) away: Option<Duration>,
     /// When the load balancers have stopped sending traffic to the node, as the time since the Unix epoch.
     pub(crate) leaves_balancers: Option<Duration>,
-    /// The other cordoned nodes that may take the pod for which a disruption budget or a round waits.
+    /// The other cordoned nodes that may take the pod for which the drain waits.
     pub(crate) blocked_by: Vec<String>,
 }
 

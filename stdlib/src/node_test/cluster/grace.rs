@@ -9,6 +9,7 @@ use runtime::applications::OnWait;
 use super::round::Round;
 use super::{ADMISSION, Regression, WORKLOAD, pause};
 use crate::applications::Watch;
+use crate::applications::health::crashes;
 use crate::node_test::facts::TEST;
 use crate::node_test::{Tester, outcome};
 use crate::verb::*;
@@ -76,7 +77,7 @@ pub(super) async fn compare(
 
     loop {
         if let Some(watch) = Watch::of(cx) {
-            watch.refuse_crashes().await?;
+            crashes::refuse_crashes(watch).await?;
         }
         let round = Round::of(cx, tester, &expected).await;
         let now = clock.now();
@@ -130,7 +131,7 @@ pub(super) async fn compare(
                 warnings.push(format!("{name} was not fully tested because {why}; run std/validate when all its pods are updated"));
             }
             if let Some(watch) = Watch::of(cx) {
-                watch.await_stability(cx, waiting).await?;
+                crashes::await_stability(watch, cx, waiting).await?;
             }
             return Ok(Round { warnings, ..round });
         }

@@ -7,7 +7,7 @@ use engine::node_test::Facts;
 use super::{
     ADMISSION, API_SERVICE, Regression, WORKLOAD, all_nodes, api_services, test_pod, untested, workloads,
 };
-use crate::applications::Watch;
+use crate::applications::Drains;
 use crate::applications::admission::{self, Admission};
 use crate::node_test::Tester;
 use crate::node_test::facts::{self, OK};
@@ -66,10 +66,11 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 
 /// Tests the admission of all workloads that the run evicts, or `only` of those in some facts.
 async fn test_admission(cx: &Context, only: Option<&Facts>) -> Result<BTreeMap<String, Admission>> {
-    let Some(watch) = Watch::of(cx) else { return Ok(BTreeMap::new()) };
-    let Some(expected) = only else { return watch.test_admission_of(|_: &str| true).await };
+    let Some(drains) = Drains::of(cx) else { return Ok(BTreeMap::new()) };
+    let tests = &drains.pre_cordon.admission;
+    let Some(expected) = only else { return tests.test_admission_of(|_: &str| true).await };
     let Some(names) = expected.get(ADMISSION) else { return Ok(BTreeMap::new()) };
-    watch.test_admission_of(|name: &str| names.contains_key(name)).await
+    tests.test_admission_of(|name: &str| names.contains_key(name)).await
 }
 
 impl Round {

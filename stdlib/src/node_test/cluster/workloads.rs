@@ -136,7 +136,7 @@ fn find_degraded<'w>(
             continue;
         };
 
-        let mut evidence = workload.evidence(cx, name, before.count);
+        let mut evidence = workload.evidence(cx, watch, name, before.count);
         evidence.has_new_template = workload.has_new_template(&before);
         if evidence.has_new_template {
             round.rolled_out.insert(name.clone());

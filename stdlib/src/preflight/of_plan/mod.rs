@@ -12,7 +12,7 @@ use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
 use runtime::session::Session;
 
-use crate::applications::returns;
+use crate::applications::pre_cordon::admission_tests;
 use crate::components::settings::Kubelet;
 use crate::container_runtime::{cgroup_driver, configuration};
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
@@ -342,7 +342,7 @@ fn merge(all: &mut Vec<Found>, new: Found) {
 
 /// Returns why the evicted pods could not be created again.
 async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Found> {
-    let tested = returns::test_plan(cx, plan).await;
+    let tested = admission_tests::test_plan(cx, plan).await;
     let dead = dead_webhooks(cx, plan, &tested.admitted).await;
 
     let mut all = Vec::new();

@@ -1,25 +1,22 @@
 //! Pulls the images of a workload's only pod on a node that can take it. This finds an image that its registry has deleted, and
 //! the scheduler prefers the node that has the images, so the pod is down for less time.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 
 use engine::problem::Awaited;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
-use runtime::applications::OnWait;
 use tokio::sync::OnceCell;
 
-use super::admission::dry_run;
-use super::admission::replacement::{Replacement, Sample};
-use super::controller::{parts, title};
 use super::pull::{self, Pull};
-use super::{Watch, pull_credentials};
+use super::pull_credentials;
 use crate::api::Source;
+use crate::applications::admission::dry_run;
+use crate::applications::admission::replacement::{Replacement, Sample, samples};
+use crate::applications::prelude::*;
 use crate::finding::MISSING_IMAGE;
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::{is_selected, is_tolerated, may_take};
-use crate::verb::*;
 
 /// How many pods are tested at the same time.
 const AT_ONCE: usize = 3;
@@ -33,9 +30,16 @@ const LAYOUT_AGE: Duration = Duration::from_secs(30 * 60);
 /// A shorter wait is not worth a line.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// The state that all drains of one process share.
+/// Tests that the images of a node's single pods can still be pulled.
+pub(crate) struct ImageTests {
+    watch: Arc<Watch>,
+    known: Mutex<Known>,
+}
+
+/// What the tests of all drains have found so far.
 #[derive(Default)]
-pub(super) struct Images {
+struct Known {
+    layout: Option<Arc<Layout>>,
     /// The one pull of each image.
     pulls: HashMap<String, Arc<OnceCell<Pull>>>,
     /// The registries that kup no longer asks, each with whether this applies to pods with or without `imagePullSecrets`.
@@ -45,30 +49,33 @@ pub(super) struct Images {
 }
 
 /// The nodes and volumes, which decide where a pod can run.
-pub(super) struct Layout {
+struct Layout {
     nodes: Vec<Node>,
     volumes: Volumes,
     read_at: Duration,
 }
 
-impl Watch {
+impl ImageTests {
+    pub(crate) fn new(watch: Arc<Watch>) -> ImageTests {
+        ImageTests { watch, known: Mutex::default() }
+    }
+
     fn untested_pods(&self, node: &str) -> Vec<Sample> {
-        let state = self.state();
-        let mut samples = state.pods.samples([node]);
-        samples.retain(|one| {
-            one.is_on_one_node && !state.images.tested.contains(&(node.to_string(), one.workload.clone()))
-        });
+        let mut samples = samples(&self.watch.state().pods, [node]);
+        let tested = &lock(&self.known).tested;
+        samples
+            .retain(|one| one.is_on_one_node && !tested.contains(&(node.to_string(), one.workload.clone())));
         samples
     }
 
-    /// Keeps the next look at a node from repeating the test.
-    pub(super) fn note_images_tested(&self, node: &str) {
+    /// Keeps the next check at a node from repeating the test.
+    pub(crate) fn note_images_tested(&self, node: &str) {
         let samples = self.untested_pods(node);
-        self.state().images.tested.extend(samples.into_iter().map(|one| (node.to_string(), one.workload)));
+        lock(&self.known).tested.extend(samples.into_iter().map(|one| (node.to_string(), one.workload)));
     }
 
     /// Returns a finding for each workload that has all its pods on a node, and could not get an image again.
-    pub(super) async fn missing_images(
+    pub(crate) async fn missing_images(
         &self,
         cx: &Context,
         node: &str,
@@ -90,12 +97,12 @@ impl Watch {
         waiting(Reason::from(text).awaiting(Awaited::Applications));
         let findings = tests.await;
         // The pulls do not count towards the time that applications have to recover.
-        self.begin_wait(node);
+        self.watch.begin_wait(node);
         findings
     }
 
     async fn test_pods(&self, cx: &Context, node: &str, samples: &[Sample]) -> Result<Vec<Finding>> {
-        let pods = api::pods_of(&self.kube, node, Source::Cache).await?;
+        let pods = api::pods_of(&self.watch.kube, node, Source::Cache).await?;
         let mut tests = Vec::new();
         for sample in samples {
             let name = format!("{}/{}", parts(&sample.workload).0, sample.pod);
@@ -120,9 +127,8 @@ impl Watch {
         // Of several pods, the last one leaves without a successor only if they must all return to this node.
         containers.retain(|container| sample.is_only_pod || has_policy(container, "Always"));
         containers.retain(|container| {
-            let state = self.state();
-            let known = state.images.pulls.get(image_of(container)).and_then(|pull| pull.get());
-            known.is_none_or(|pull| *pull == Pull::NotFound)
+            let pull = lock(&self.known).pulls.get(image_of(container)).cloned().unwrap_or_default();
+            pull.get().is_none_or(|pull| *pull == Pull::NotFound)
         });
         if containers.is_empty() {
             return Ok(None);
@@ -150,15 +156,15 @@ impl Watch {
             let image = image_of(container);
             match self.get_image(cx, own, target, container, has_secrets).await {
                 Pull::Present => {}
-                Pull::Untested(why) => self.state().warn(why),
-                Pull::Denied => self.state().warn(format!(
+                Pull::Untested(why) => self.watch.state().warn(why),
+                Pull::Denied => self.watch.state().warn(format!(
                     "private images from {} were not tested: kup pulls without imagePullSecrets or kubelet credentials",
                     api::registry_of(image)
                 )),
                 Pull::NotFound => {
                     if self.is_still_used(sample, container).await? {
                         // A resumed drain asks the registry again.
-                        self.state().images.pulls.remove(image);
+                        lock(&self.known).pulls.remove(image);
                         return Ok(Some(finding(sample, image, api::name(&target.metadata))));
                     }
                 }
@@ -191,12 +197,12 @@ impl Watch {
 
         let registry = api::registry_of(image);
         let access = (registry.to_string(), has_secrets);
-        if self.state().images.private.contains(&access) {
+        if lock(&self.known).private.contains(&access) {
             return Pull::Denied;
         }
 
         let size = pull::size_on(own, image);
-        let once = self.state().images.pulls.entry(image.to_string()).or_default().clone();
+        let once = lock(&self.known).pulls.entry(image.to_string()).or_default().clone();
         let result = once.get_or_init(|| pull::pull(cx, &host, node, image, size)).await.clone();
 
         // A registry or its mirror can answer "not found" for an image that the kubelet's credentials would reveal.
@@ -204,23 +210,26 @@ impl Watch {
             && (has_secrets
                 || pull_credentials::kubelet_has(cx, &host, registry).await.or_log() == Some(true))
         {
-            self.state().images.private.insert(access);
+            lock(&self.known).private.insert(access);
             return Pull::Denied;
         }
         result
     }
 
     async fn layout(&self) -> Result<Arc<Layout>> {
-        let mut shared = self.shared.lock().await;
-        if let Some(layout) = &shared.layout
-            && self.now() < layout.read_at + LAYOUT_AGE
+        let _lock = self.watch.reads.lock().await;
+        if let Some(layout) = &lock(&self.known).layout
+            && self.watch.now() < layout.read_at + LAYOUT_AGE
         {
             return Ok(layout.clone());
         }
 
-        let nodes = api::nodes(&self.kube).await?;
-        let volumes = if_available(Volumes::read(&self.kube).await)?.unwrap_or_default();
-        Ok(shared.layout.insert(Arc::new(Layout { nodes, volumes, read_at: self.now() })).clone())
+        let nodes = api::nodes(&self.watch.kube).await?;
+        let volumes = if_available(Volumes::read(&self.watch.kube).await)?.unwrap_or_default();
+        Ok(lock(&self.known)
+            .layout
+            .insert(Arc::new(Layout { nodes, volumes, read_at: self.watch.now() }))
+            .clone())
     }
 
     /// Returns a node in service that can take a pod.
@@ -231,7 +240,7 @@ impl Watch {
         pod: &Pod,
         containers: &[&Container],
     ) -> Result<Option<Node>> {
-        candidates.retain(|node| !self.state().pods.is_reserved(api::name(&node.metadata)));
+        candidates.retain(|node| !self.watch.state().pods.is_reserved(api::name(&node.metadata)));
         // The scheduler can choose any of them, and a node with a copy proves nothing about the others.
         candidates.sort_by_cached_key(|node| {
             let has_copies = containers.iter().all(|one| pull::size_on(node, image_of(one)).is_some());
@@ -240,7 +249,7 @@ impl Watch {
 
         candidates.truncate(MOST_CANDIDATES);
         for candidate in candidates {
-            if let Some(node) = api::find_node(&self.kube, api::name(&candidate.metadata)).await?
+            if let Some(node) = api::find_node(&self.watch.kube, api::name(&candidate.metadata)).await?
                 && api::is_node_ready(&node)
                 && may_take(&node, pod)
             {
@@ -252,14 +261,15 @@ impl Watch {
 
     /// Returns whether the next pod has the image of a running container. Its template or its injector may be newer.
     async fn is_still_used(&self, sample: &Sample, container: &Container) -> Result<bool> {
-        let Some(mut new) = Replacement::read(&self.kube, sample).await? else { return Ok(false) };
+        let Some(mut new) = Replacement::read(&self.watch.kube, sample).await? else { return Ok(false) };
         // Only a pod with an unused name is returned.
         if let Some(metadata) = new.pod["metadata"].as_object_mut() {
             metadata.remove("name");
         }
-        let _alone = self.dry_runs.lock().await;
-        let admitted =
-            api::call("create a pod (dry run)", dry_run(&self.kube, sample, &new.pod, None)).await.or_log();
+        let _alone = self.watch.dry_runs.lock().await;
+        let admitted = api::call("create a pod (dry run)", dry_run(&self.watch.kube, sample, &new.pod, None))
+            .await
+            .or_log();
 
         let spec = &admitted.as_ref().unwrap_or(&new.pod)["spec"];
         let all =

@@ -1,27 +1,22 @@
-//! Proves that evicted pods can come back: in the plan, and before the cordon of their node. `admission/` and `images.rs` have
-//! the two tests. This file decides when they run, and what their results block.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Decides when kup sends a dry run for a workload's replacement pod, and whether a refusal keeps a node in service. The plan tests
+//! all nodes, and the run tests each one again before its cordon.
 
 use engine::claim::Name;
-use engine::plan::{Plan, Step, StepId};
+use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
-use runtime::applications::OnWait;
 use serde_json::value::RawValue;
 
-use super::admission::replacement::Sample;
-use super::admission::{self, Admission, on_server};
-use super::controller::title;
-use super::follow::Sight;
-use super::pods::Pods;
-use super::waiting::Obstacle;
-use super::{HEAD_START, Watch};
 use crate::api::PodObject;
+use crate::applications::admission::replacement::{self, Sample};
+use crate::applications::admission::{self, Admission, on_server};
+use crate::applications::prelude::*;
+use crate::applications::wait::obstacle::Obstacle;
+use crate::applications::watch::pod_cache::{HEAD_START, PodCache};
+use crate::applications::watch::returns_in_lane;
 use crate::checks::MOST_NAMED;
 use crate::finding::ADMISSION;
 use crate::host::rancher;
-use crate::verb::*;
 
 /// The time until a failed dry run is repeated.
 const RETRY: Duration = Duration::from_secs(5);
@@ -35,11 +30,11 @@ const LIST_WAIT: Duration = Duration::from_secs(60);
 /// A test, as its argument of `drain` and its name in `turn_off`.
 type Switch = (fn(DrainArgs) -> bool, &'static str);
 
-const ADMISSION_TEST: Switch = (|drain| drain.tests_admission, "admission_test");
-const IMAGE_PULL: Switch = (|drain| drain.pulls_images, "image_pull");
+pub(crate) const ADMISSION_TEST: Switch = (|drain| drain.tests_admission, "admission_test");
+pub(crate) const IMAGE_PULL: Switch = (|drain| drain.pulls_images, "image_pull");
 
 /// The last dry run of a workload.
-pub(super) struct Tested {
+struct Tested {
     result: Admission,
     at: Duration,
     /// When the current wait for a better result began.
@@ -57,7 +52,7 @@ impl Tested {
 }
 
 /// Returns whether a drain has a test. The drain of a user or a provider has no argument for it.
-fn is_on(plan: &Plan, drain: &Step, (argument, name): Switch) -> bool {
+pub(crate) fn is_on(plan: &Plan, drain: &Step, (argument, name): Switch) -> bool {
     DrainArgs::of_step(drain).map_or_else(|| !plan.turns_off(name), argument)
 }
 
@@ -115,7 +110,7 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
         }
     };
 
-    let samples = pods.samples(nodes.keys().copied());
+    let samples = replacement::samples(&pods, nodes.keys().copied());
     let series = admission::test(kube, &*cx.ports.clock, &samples).await;
     let mut gaps = BTreeSet::new();
     if series.postponed > 0 {
@@ -151,9 +146,9 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
     all
 }
 
-async fn list_pods(kube: &kube::Client) -> Result<Pods> {
+async fn list_pods(kube: &kube::Client) -> Result<PodCache> {
     const WHAT: &str = "list the pods";
-    let mut pods = Pods::default();
+    let mut pods = PodCache::default();
     let mut unreadable = None;
     let add = |text: Box<RawValue>| match serde_json::from_str::<PodObject<'_>>(text.get()) {
         Ok(object) => pods.apply(&object, false, (HEAD_START, Duration::ZERO)),
@@ -163,117 +158,80 @@ async fn list_pods(kube: &kube::Client) -> Result<Pods> {
     unreadable.map_or(Ok(pods), Err)
 }
 
-impl Watch {
+/// Tests that the API server would admit the pods that replace a node's pods.
+pub(crate) struct AdmissionTests {
+    watch: Arc<Watch>,
+    /// By workload, the last dry run since the control plane has changed.
+    results: Mutex<HashMap<String, Tested>>,
+}
+
+impl AdmissionTests {
+    pub(crate) fn new(watch: Arc<Watch>) -> AdmissionTests {
+        AdmissionTests { watch, results: Mutex::default() }
+    }
+
     /// Tests the workloads on the nodes that the run drains, if `is_wanted` selects their name.
     pub(crate) async fn test_admission_of(
         &self,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Admission>> {
-        let nodes = tested_nodes(&self.plan, &self.session.inventory);
-        let limit = self.now() + LIST_WAIT;
+        let nodes = tested_nodes(&self.watch.plan, &self.watch.session.inventory);
+        let limit = self.watch.now() + LIST_WAIT;
         // The list of a large cluster takes long, and a second one would be no faster.
-        while !nodes.is_empty()
-            && self.may_drain()
-            && self.state().sight == Sight::Unread
-            && self.now() < limit
-        {
-            self.await_first_list().await;
+        let is_listing = || self.watch.may_drain() && self.watch.state().status == CacheStatus::Unread;
+        while !nodes.is_empty() && is_listing() && self.watch.now() < limit {
+            self.watch.await_first_list().await;
         }
-        let sight = self.state().sight.clone();
-        if nodes.is_empty() || sight == Sight::Forbidden {
+        let status = self.watch.state().status.clone();
+        if nodes.is_empty() || status == CacheStatus::Forbidden {
             return Ok(BTreeMap::new());
         }
-        let mut samples = if matches!(sight, Sight::Watching | Sight::Listed(_)) {
-            self.state().pods.samples(nodes.keys().copied())
+        let mut samples = if status.is_current() {
+            replacement::samples(&self.watch.state().pods, nodes.keys().copied())
         } else {
-            let pods = if_available(list_pods(&self.kube).await)?.unwrap_or_default();
-            pods.samples(nodes.keys().copied())
+            let pods = if_available(list_pods(&self.watch.kube).await)?.unwrap_or_default();
+            replacement::samples(&pods, nodes.keys().copied())
         };
         samples.retain(|sample| is_wanted(&sample.workload));
 
-        let _alone = self.dry_runs.lock().await;
-        let series = admission::test(&self.kube, &*self.session.ports.clock, &samples).await;
+        let _alone = self.watch.dry_runs.lock().await;
+        let series = admission::test(&self.watch.kube, &*self.watch.session.ports.clock, &samples).await;
         for (workload, result) in &series.results {
             self.note_admission(workload, result.clone());
         }
         if series.postponed > 0 {
-            self.state().warn(admission::POSTPONED.to_string());
+            self.watch.state().warn(admission::POSTPONED.to_string());
         }
         Ok(series.results)
     }
 
     fn note_admission(&self, workload: &str, result: Admission) {
-        let at = self.now();
-        let mut state = self.state();
-        let since = state.admissions.get(workload).filter(|old| old.has_failed()).map_or(at, |old| old.since);
-        state.admissions.insert(workload.to_string(), Tested { result, at, since });
+        let at = self.watch.now();
+        let mut results = lock(&self.results);
+        let since = results.get(workload).filter(|old| old.has_failed()).map_or(at, |old| old.since);
+        results.insert(workload.to_string(), Tested { result, at, since });
     }
 
-    /// Returns whether a finished step can have changed what the API servers admit.
-    pub(super) fn may_change_admission(&self, step: &Step) -> bool {
-        let node = step.node.as_ref().and_then(|name| self.session.inventory.nodes.get(name));
-        let is_of_cluster = step.node.is_none() && self.plan.lane_node(step.scope).is_none();
-        step.touches_cluster() && (is_of_cluster || node.is_some_and(|node| node.control_plane))
-    }
-
-    /// Returns why the pods of a node could not come back now. Fails if waiting cannot help. `step` drains the node.
-    pub(super) async fn obstacle_to_return(
-        &self,
-        cx: &Context,
-        node: &str,
-        step: StepId,
-        waiting: OnWait<'_>,
-    ) -> Result<Option<Obstacle>> {
-        // A rollback may be the repair, and it takes no `--accept`. Only an undo drains for another kind of step.
-        if self.goes_back() || cx.repairs_node || !self.drains.contains_key(&step) {
-            return Ok(None);
+    /// Forgets all results if a finished step can have changed what the API servers admit.
+    pub(crate) fn note_step(&self, step: &Step) {
+        let node = step.node.as_ref().and_then(|name| self.watch.session.inventory.nodes.get(name));
+        let is_of_cluster = step.node.is_none() && self.watch.plan.lane_node(step.scope).is_none();
+        if step.touches_cluster() && (is_of_cluster || node.is_some_and(|node| node.control_plane)) {
+            lock(&self.results).clear();
         }
-
-        let drain = self.plan.step(step);
-        if is_on(&self.plan, drain, ADMISSION_TEST)
-            && let Some(obstacle) = self.refused_workloads(cx, node).await
-        {
-            return Ok(Some(obstacle));
-        }
-        if !is_on(&self.plan, drain, IMAGE_PULL) {
-            return Ok(None);
-        }
-
-        let mut missing = self.missing_images(cx, node, waiting).await?;
-        missing.retain(|finding| self.blocks(cx, node, finding));
-        let Some(first) = missing.first() else {
-            self.note_images_tested(node);
-            return Ok(None);
-        };
-        // The scheduler repeats a wait for applications while other nodes make progress, and each attempt would pull.
-        waiting(Reason::default());
-        let culprit = Culprit::workload(first.places.concat()).blocking(node).lasting().everywhere();
-        Err(Failure { pauses: true, ..Failure::of(missing).blaming(culprit) })
-    }
-
-    /// Returns whether a finding keeps a node in service. Otherwise it becomes a warning.
-    fn blocks(&self, cx: &Context, node: &str, finding: &Finding) -> bool {
-        let blocks = !cx.accepted.contains(&finding.name()) && !only_warns(&self.plan, &cx.inventory, node);
-        if !blocks {
-            warn_in_step(finding.message());
-        }
-        blocks
     }
 
     /// Returns one obstacle for all workloads of a node whose new pods the API server does not admit.
-    async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
-        let _alone = self.dry_runs.lock().await;
-        let mut due = self.state().pods.samples([node]);
+    pub(crate) async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
+        let _alone = self.watch.dry_runs.lock().await;
+        let mut due = replacement::samples(&self.watch.state().pods, [node]);
         let workloads: Vec<String> = due.iter().map(|sample| sample.workload.clone()).collect();
         due.retain(|sample| {
-            let state = self.state();
-            state
-                .admissions
-                .get(&sample.workload)
-                .is_none_or(|last| last.is_outdated(sample.is_on_one_node, self.now()))
+            let is_outdated = |last: &Tested| last.is_outdated(sample.is_on_one_node, self.watch.now());
+            lock(&self.results).get(&sample.workload).is_none_or(is_outdated)
         });
         // The oldest results come first, so that slow refusals cannot use up the time of every series.
-        due.sort_by_cached_key(|sample| self.state().admissions.get(&sample.workload).map(|last| last.at));
+        due.sort_by_cached_key(|sample| lock(&self.results).get(&sample.workload).map(|last| last.at));
 
         let mut rest = due.as_slice();
         loop {
@@ -287,7 +245,7 @@ impl Watch {
 
     /// Records the results of one series of dry runs. Returns the samples that it has postponed.
     async fn test_for_drain<'s>(&self, cx: &Context, node: &str, samples: &'s [Sample]) -> &'s [Sample] {
-        let mut series = admission::test(&self.kube, &*cx.ports.clock, samples).await;
+        let mut series = admission::test(&self.watch.kube, &*cx.ports.clock, samples).await;
         let (tested, postponed) = samples.split_at(samples.len() - series.postponed);
         for sample in tested {
             // A workload without a result wants no new pod.
@@ -296,7 +254,7 @@ impl Watch {
                 && sample.is_on_one_node
                 && let Some(host) = self.upgraded_server(cx, node)
             {
-                result = match on_server::refusal(&self.kube, &host, sample).await {
+                result = match on_server::refusal(&self.watch.kube, &host, sample).await {
                     Ok(words) => words.map_or(Admission::Admitted, Admission::Refused),
                     Err(failure) => admission::without_answer(failure),
                 };
@@ -312,13 +270,13 @@ impl Watch {
         let mut others = Vec::new();
         let mut findings: Vec<Finding> = Vec::new();
         for workload in workloads {
-            let last = self.state().admissions.get(workload).map(|last| (last.result.clone(), last.since));
+            let last = lock(&self.results).get(workload).map(|last| (last.result.clone(), last.since));
             let Some((result, since)) = last else { continue };
             let mut culprit = Culprit::workload(workload).blocking(node);
             let finding = match result {
                 Admission::Admitted => continue,
                 Admission::Untested(why) => {
-                    self.state().warn(admission::untested(&why));
+                    self.watch.state().warn(admission::untested(&why));
                     continue;
                 }
                 Admission::Unknown(why) => {
@@ -343,7 +301,7 @@ impl Watch {
                 }
             };
 
-            if !self.blocks(cx, node, &finding) {
+            if !blocks(&self.watch, cx, node, &finding) {
                 continue;
             }
             if first.is_none() {
@@ -371,28 +329,54 @@ impl Watch {
         let server =
             nodes.get(node).filter(|node| node.control_plane && rancher::distribution(node).is_none())?;
         let has_others = nodes.values().any(|other| other.control_plane && other.name != node);
-        let is_upgraded = self
-            .plan
-            .steps
-            .iter()
-            .any(|step| step.changes() && Name::ApiServer.subject_in(&step.ensures) == Some(node));
+        let upgrades =
+            |step: &Step| step.changes() && Name::ApiServer.subject_in(&step.ensures) == Some(node);
+        let is_upgraded = self.watch.plan.steps.iter().any(upgrades);
         (has_others && is_upgraded && !server.programs.contains_key("kube-apiserver"))
             .then(|| Host::named(cx, server))
     }
 
     /// Returns whether drains have stopped a workload that cannot start again before the drain of `node` has ended.
     fn has_stranded_workload(&self, node: &str) -> bool {
-        let state = self.state();
+        let state = self.watch.state();
         let mut stopped =
-            state.pods.workloads.values().filter(|one| one.available() == 0 && one.homeless > 0);
-        stopped.any(|one| one.taken.keys().any(|other| other == node || !returns_in_lane(&self.plan, other)))
+            state.pods.workloads.values().filter(|one| one.available() == 0 && one.unschedulable > 0);
+        stopped.any(|one| {
+            one.taken.keys().any(|other| other == node || !returns_in_lane(&self.watch.plan, other))
+        })
     }
 }
 
-/// Returns whether the lane that drains a node also uncordons it. Otherwise the node may stay cordoned until all are drained.
-pub(super) fn returns_in_lane(plan: &Plan, node: &str) -> bool {
-    let drain = plan.steps.iter().find(|step| Name::Drained.subject_in(&step.ensures) == Some(node));
-    let Some(lane) = drain.and_then(|drain| plan.lane_of(drain.scope)) else { return false };
-    let is_return = |step: &Step| Name::Drained.subject_in(&step.ends) == Some(node);
-    plan.steps.iter().any(|step| is_return(step) && plan.lane_of(step.scope) == Some(lane))
+/// Returns whether a finding keeps a node in service. Otherwise it becomes a warning.
+pub(crate) fn blocks(watch: &Watch, cx: &Context, node: &str, finding: &Finding) -> bool {
+    let blocks = !cx.accepted.contains(&finding.name()) && !only_warns(&watch.plan, &cx.inventory, node);
+    if !blocks {
+        warn_in_step(finding.message());
+    }
+    blocks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_retried_soon_and_a_pass_expires_only_for_a_workload_on_one_node() {
+        let refused = || Admission::Refused(String::new());
+        for (result, is_on_one_node, age, expected) in [
+            (refused(), false, 4, false),
+            (refused(), false, 5, true),
+            (Admission::Admitted, false, 3600, false),
+            (Admission::Admitted, true, 59, false),
+            (Admission::Admitted, true, 60, true),
+        ] {
+            let tested = Tested { result, at: Duration::ZERO, since: Duration::ZERO };
+            assert_eq!(
+                tested.is_outdated(is_on_one_node, Duration::from_secs(age)),
+                expected,
+                "{:?} {age}",
+                tested.result
+            );
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Follows all pods of the cluster with one list and one watch. Without a watch, kup lists them again and again.
+//! Keeps the pod cache current, with one list and one watch. Without the permission to watch, kup lists the pods again and again.
 //! <https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes>
 
 use std::borrow::Cow;
@@ -9,9 +9,10 @@ use futures::AsyncBufReadExt;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 
-use super::{Watch, baseline};
+use super::downtime::Downtime;
+use super::health::history::Recorder;
+use super::prelude::*;
 use crate::api::PodObject;
-use crate::verb::*;
 
 const PATH: &str = "/api/v1/pods";
 
@@ -21,32 +22,12 @@ const WATCH_SECONDS: u32 = 55;
 /// The pause after a failure.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// How long the choice of a lane waits for the first list of the pods, and how often it looks.
-const FIRST_LIST_WAIT: Duration = Duration::from_secs(5);
-const FIRST_LIST_POLL: Duration = Duration::from_millis(50);
-
 /// Without a watch, the pause between two lists is this long for each pod, so that a large cluster gets few lists.
 const PAUSE_PER_POD: Duration = Duration::from_millis(2);
 
 const NO_WATCH: &str = "kup is not allowed to watch pods, so it polls them and may miss short outages; `kup rbac` prints the required permissions";
 
 const NO_LIST: &str = "kup is not allowed to list pods cluster-wide, so it does not wait for workloads; `kup rbac` prints the required permissions";
-
-/// How well kup sees the pods.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Sight {
-    /// It has not listed them yet.
-    #[default]
-    Unread,
-    /// A watch reports each change.
-    Watching,
-    /// It knows them as they were at this time, or later.
-    Listed(Duration),
-    /// The API does not answer.
-    Broken(Reason),
-    /// kup lacks the right to list them.
-    Forbidden,
-}
 
 #[derive(Deserialize)]
 struct Page<'a> {
@@ -73,120 +54,103 @@ enum End {
     Failed(Failure),
 }
 
-impl Sight {
-    /// Returns why the pods are not known as they are at a time, or later.
-    pub(super) fn problem(&self, since: Duration) -> Problem {
-        match self {
-            Sight::Watching | Sight::Forbidden => None,
-            Sight::Listed(at) if *at >= since => None,
-            Sight::Unread | Sight::Listed(_) => Some(Reason::default()),
-            Sight::Broken(why) => Some(why.clone()),
-        }
-    }
+/// Feeds the pod cache, the history and the downtime measurement.
+pub(crate) struct Informer {
+    pub(crate) watch: Arc<Watch>,
+    pub(crate) history: Arc<Recorder>,
+    pub(crate) downtime: Downtime,
+    /// Whether the run had made changes before this process began.
+    pub(crate) is_resumed: bool,
 }
 
-impl Watch {
-    /// Returns when a step first asks about the pods.
-    pub(super) async fn await_first_look(&self) {
-        if self.drains.is_empty() && !baseline::is_awaited_in(&self.plan) {
-            return std::future::pending().await;
-        }
-        while self.state().waits.is_empty() {
-            self.session.ports.clock.sleep(RETRY).await;
-            self.await_work().await;
-        }
-    }
-
-    /// Gives the first list of the pods a moment, if it is under way.
-    pub(super) async fn await_first_list(&self) {
-        let limit = self.now() + FIRST_LIST_WAIT;
-        while self.state().sight == Sight::Unread && self.may_drain() && self.now() < limit {
-            self.session.ports.clock.sleep(FIRST_LIST_POLL).await;
-        }
-    }
-
-    /// Returns whether the plan expects work for a drain.
-    pub(super) fn may_drain(&self) -> bool {
-        self.drains.keys().any(|step| self.plan.step(*step).changes())
-    }
-
+impl Informer {
     /// Keeps the pods up to date, unless kup may not list them.
-    pub(super) async fn follow_pods(&self) {
+    pub(crate) async fn run(&self) {
+        let watch = &self.watch;
+        let mut has_missed_changes = self.is_resumed;
+        let needs_pods = watch.may_drain() || (watch.measures && watch.awaits_workloads());
+        if !needs_pods {
+            // The run can still find unplanned work.
+            self.await_first_wait().await;
+            has_missed_changes = watch.state().notes.changes.has_begun;
+        }
+
         let mut version = None;
         let mut may_watch = true;
         loop {
-            self.await_work().await;
-            let began = self.now();
+            self.watch.await_work().await;
+            let began = self.watch.now();
             let mut pause = RETRY;
 
             // Without the version of a list, no watch can begin.
             if version.is_none() {
-                match self.list_pods().await {
+                match self.list_pods(has_missed_changes).await {
                     Ok(Some(listed)) => {
                         version = Some(listed);
-                        self.see(Sight::Listed(began));
+                        self.see(CacheStatus::Listed(began));
                     }
-                    Ok(None) => return self.lose_right(NO_LIST, Sight::Forbidden),
-                    Err(failure) => self.see(Sight::Broken(failure.reason())),
+                    Ok(None) => return self.lose_right(NO_LIST, CacheStatus::Forbidden),
+                    Err(failure) => self.see(CacheStatus::Broken(failure.reason())),
                 }
             }
 
-            // Follow the changes since that version. Without the right to watch, each round makes a new list instead.
+            // Follow the changes since that version. Without the right to watch, each pass makes a new list instead.
             if let Some(last) = &mut version {
                 let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
                 match end {
-                    End::Continue => pause = RETRY.saturating_sub(self.now() - began),
-                    End::Failed(failure) => self.see(Sight::Broken(failure.reason())),
+                    End::Continue => pause = RETRY.saturating_sub(self.watch.now() - began),
+                    End::Failed(failure) => self.see(CacheStatus::Broken(failure.reason())),
                     End::List | End::Forbidden => {
                         if may_watch && matches!(end, End::Forbidden) {
                             may_watch = false;
-                            self.lose_right(NO_WATCH, Sight::Listed(began));
+                            self.lose_right(NO_WATCH, CacheStatus::Listed(began));
                         }
-                        // The next round lists all pods again, after a pause that grows with their number.
-                        self.see(Sight::Listed(began));
+                        // The next pass lists all pods again, after a pause that grows with their number.
+                        self.see(CacheStatus::Listed(began));
                         version = None;
-                        pause += PAUSE_PER_POD * self.state().pods.len() as u32;
+                        pause += PAUSE_PER_POD * self.watch.state().pods.len() as u32;
                     }
                 }
             }
 
-            self.session.ports.clock.sleep(pause).await;
+            self.watch.sleep(pause).await;
         }
     }
 
-    fn lose_right(&self, warning: &str, sight: Sight) {
-        self.state().warn(warning.to_string());
-        self.see(sight);
+    fn lose_right(&self, warning: &str, status: CacheStatus) {
+        self.watch.state().warn(warning.to_string());
+        self.see(status);
     }
 
-    /// Records how well kup sees the pods.
-    fn see(&self, sight: Sight) {
-        let reading = |sight: &Sight| match sight {
-            Sight::Unread => None,
-            Sight::Watching | Sight::Listed(_) => Some(Reading::Ok),
-            Sight::Broken(_) | Sight::Forbidden => Some(Reading::NotMeasured),
+    /// Records how current the pod cache is.
+    fn see(&self, status: CacheStatus) {
+        let reading = |status: &CacheStatus| match status {
+            CacheStatus::Unread => None,
+            CacheStatus::Watching | CacheStatus::Listed(_) => Some(Reading::Ok),
+            CacheStatus::Broken(_) | CacheStatus::Forbidden => Some(Reading::NotMeasured),
         };
 
-        if matches!(sight, Sight::Broken(_)) {
-            self.state().outage.extend(self.now());
+        if matches!(status, CacheStatus::Broken(_)) {
+            self.history.note_outage();
         }
-        let new = reading(&sight);
-        let old = reading(&std::mem::replace(&mut self.state().sight, sight));
+        let new = reading(&status);
+        let old = reading(&std::mem::replace(&mut self.watch.state().status, status));
         if new != old
             && let Some(reading) = new
         {
-            self.record_reading(WORKLOADS, reading, Duration::ZERO);
+            self.downtime.record_reading(WORKLOADS, reading, Duration::ZERO);
         }
     }
 
     /// Lists all pods. Returns the version of the list, or `None` if kup may not read it.
-    async fn list_pods(&self) -> Result<Option<String>> {
+    async fn list_pods(&self, has_missed_changes: bool) -> Result<Option<String>> {
         const WHAT: &str = "list the pods";
         let mut params = ListParams::default().limit(api::PAGE);
         let mut listed = HashSet::new();
 
         loop {
-            let Some(answer) = api::unless(&[403], WHAT, api::page(&self.kube, PATH, &params)).await? else {
+            let Some(answer) = api::unless(&[403], WHAT, api::page(&self.watch.kube, PATH, &params)).await?
+            else {
                 return Ok(None);
             };
             let page: Page<'_> =
@@ -194,7 +158,7 @@ impl Watch {
 
             for pod in page.items.iter().flatten() {
                 let is_deleted = false;
-                self.state().pods.apply(pod, is_deleted, self.clocks());
+                self.watch.state().pods.apply(pod, is_deleted, self.clocks());
                 listed.insert(pod.metadata.uid.to_string());
             }
 
@@ -205,25 +169,25 @@ impl Watch {
             }
 
             // The list is complete, so all other pods are gone.
-            self.state().pods.keep_only(&listed);
-            if !self.state().has_listed {
-                self.note_first_list().await?;
+            self.watch.state().pods.keep_only(&listed);
+            if !self.watch.state().has_listed {
+                self.note_first_list(has_missed_changes).await?;
             }
-            self.pods_changed(&mut self.state());
+            self.downtime.pods_changed(&mut self.watch.state());
             return Ok(Some(version));
         }
     }
 
     /// Takes the numbers at the start, and what has happened before.
-    async fn note_first_list(&self) -> Result<()> {
-        if self.state().has_missed_changes {
-            self.catch_up(&mut self.state());
+    async fn note_first_list(&self, has_missed_changes: bool) -> Result<()> {
+        if has_missed_changes {
+            self.history.catch_up(&mut self.watch.state());
         } else {
-            let unresolved = self.read_unresolved().await?;
-            self.note_flapping(&mut self.state(), &unresolved);
+            let unresolved = self.history.read_unresolved().await?;
+            self.history.note_flapping(&mut self.watch.state(), &unresolved);
         }
 
-        let mut state = self.state();
+        let mut state = self.watch.state();
         state.has_listed = true;
         state.pods.incidents.clear();
         for workload in state.pods.workloads.values_mut() {
@@ -236,8 +200,9 @@ impl Watch {
     async fn watch_pods(&self, version: &mut String) -> End {
         const WHAT: &str = "watch the pods";
         let request = Request::new(PATH).watch(&WatchParams::default().timeout(WATCH_SECONDS), version);
-        let answer =
-            api::raw(async { self.kube.request_stream(request.map_err(kube::Error::BuildRequest)?).await });
+        let answer = api::raw(async {
+            self.watch.kube.request_stream(request.map_err(kube::Error::BuildRequest)?).await
+        });
         let mut stream = match answer.await {
             Some(Ok(stream)) => Box::pin(stream),
             Some(Err(kube::Error::Api(status))) if status.code == 403 => return End::Forbidden,
@@ -248,7 +213,7 @@ impl Watch {
         };
 
         // Each line of the stream is one change.
-        self.see(Sight::Watching);
+        self.see(CacheStatus::Watching);
         let follow = async {
             let mut line = String::new();
             // The next watch finds out whether the API still answers.
@@ -257,9 +222,9 @@ impl Watch {
                 let Ok(Change { kind, object }) = serde_json::from_str(&line) else { return End::List };
                 match &*kind {
                     "ADDED" | "MODIFIED" | "DELETED" => {
-                        let mut state = self.state();
+                        let mut state = self.watch.state();
                         state.pods.apply(&object, kind == "DELETED", self.clocks());
-                        self.pods_changed(&mut state);
+                        self.downtime.pods_changed(&mut state);
                     }
                     "BOOKMARK" => {}
                     _ => return End::List,
@@ -276,6 +241,17 @@ impl Watch {
     }
 
     fn clocks(&self) -> (Duration, Duration) {
-        (self.now(), self.session.ports.clock.wall())
+        (self.watch.now(), self.watch.wall())
+    }
+
+    /// Returns when a step first asks about the pods.
+    async fn await_first_wait(&self) {
+        if self.watch.drains.is_empty() && !self.watch.awaits_workloads() {
+            return std::future::pending().await;
+        }
+        while self.watch.state().waits.is_empty() {
+            self.watch.sleep(RETRY).await;
+            self.watch.await_work().await;
+        }
     }
 }

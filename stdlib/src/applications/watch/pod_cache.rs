@@ -1,5 +1,5 @@
-//! All pods of a cluster, by workload and by node. kup keeps only what the decisions about drains need, and counts as the pods
-//! change, so that no decision has to read all pods of a large workload.
+//! Caches all pods of a cluster, by workload and by node. It keeps only what the decisions about drains need, and counts as the
+//! pods change, so that no decision has to read all pods of a large workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::{Index, IndexMut};
@@ -11,23 +11,42 @@ use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::HEAD_START;
-use super::controller::Controller;
-use super::health::history::Incident;
 use crate::api::{Exit, PodObject};
+use crate::applications::annotations;
+use crate::applications::controller::Controller;
 use crate::verb::*;
 use crate::workload::{self, PodIdentity};
 
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
-/// The place of a workload in [`Pods::workloads`].
+/// How far the time of the watch is ahead of the run's clock. That clock begins with the process, and most pods are older.
+pub(crate) const HEAD_START: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A new revision works if one of its pods has been Ready for this long. After that, its trouble can be the run's.
+const PROVEN: Duration = Duration::from_secs(2 * 60);
+
+/// A change of a pod that can matter for its workload's history.
+pub(crate) enum Incident {
+    /// A container has exited after its pod was steady.
+    Exit,
+    /// The same, only a moment after the pod became Ready.
+    EarlyExit,
+    /// It is the first pod of its revision.
+    NewRevision,
+    /// It has shown that its revision works.
+    Proven,
+    /// It has left with a `DisruptionTarget` condition.
+    Evicted { is_preempted: bool },
+}
+
+/// The place of a workload in [`PodCache::workloads`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct WorkloadId(usize);
+pub(crate) struct WorkloadId(usize);
 
 impl WorkloadId {
     /// Returns its place in a list that has an entry for each workload.
-    pub(super) fn place(self) -> usize {
+    pub(crate) fn place(self) -> usize {
         self.0
     }
 }
@@ -48,10 +67,10 @@ impl IndexMut<WorkloadId> for IndexMap<String, Workload> {
 
 /// The pods of a cluster.
 #[derive(Default)]
-pub(super) struct Pods {
+pub(crate) struct PodCache {
     by_uid: FxHashMap<Arc<str>, Pod>,
     /// The workloads by their names, `NAMESPACE/KIND/NAME`. Each keeps its index.
-    pub(super) workloads: IndexMap<String, Workload>,
+    pub(crate) workloads: IndexMap<String, Workload>,
     /// The index of the workload of each controller, by its UID.
     owners: FxHashMap<String, WorkloadId>,
     /// The same by the name of the controller, `NAMESPACE/KIND/NAME`.
@@ -61,9 +80,9 @@ pub(super) struct Pods {
     /// The pods that each noted node takes from its workloads.
     taken: HashMap<String, BTreeMap<String, u32>>,
     /// The workloads whose pods have changed since this set was emptied.
-    pub(super) changed: BTreeSet<WorkloadId>,
+    pub(crate) changed: BTreeSet<WorkloadId>,
     /// The changes that are not in the history yet.
-    pub(super) incidents: Vec<(Incident, Pod)>,
+    pub(crate) incidents: Vec<(Incident, Pod)>,
 }
 
 #[derive(Default)]
@@ -75,38 +94,38 @@ struct NodePods {
     is_reserved: bool,
 }
 
-/// The facts about a pod that decide the turn of its node.
+/// The facts about a pod that decide whether its node can be cordoned.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PresentPod {
-    pub(super) workload: WorkloadId,
-    pub(super) ready_since: Option<Duration>,
+pub(crate) struct PresentPod {
+    pub(crate) workload: WorkloadId,
+    pub(crate) ready_since: Option<Duration>,
 }
 
 /// A pod that has not finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Pod {
-    pub(super) name: Arc<str>,
-    pub(super) workload: WorkloadId,
-    /// The place of its node in [`Pods::nodes`], if it has one.
+pub(crate) struct Pod {
+    pub(crate) name: Arc<str>,
+    pub(crate) workload: WorkloadId,
+    /// The place of its node in [`PodCache::nodes`], if it has one.
     node: Option<usize>,
     /// Since when it is Ready. `None` if it is not, or is ending.
-    pub(super) ready_since: Option<Duration>,
+    pub(crate) ready_since: Option<Duration>,
     /// Its `resourceVersion`, while it can become Ready.
-    pub(super) unready_version: Option<Arc<str>>,
-    pub(super) ending: Option<Box<Ending>>,
+    pub(crate) unready_version: Option<Arc<str>>,
+    pub(crate) ending: Option<Box<Ending>>,
     /// Whether it is not Ready, and one of its containers has crashed or cannot start.
     is_failing: bool,
     /// Whether the scheduler finds no node for it.
-    pub(super) is_homeless: bool,
+    pub(crate) is_unschedulable: bool,
     /// Whether kup has decided to evict it. It is missing from then on, whatever the watch says.
-    pub(super) is_leaving: bool,
+    pub(crate) is_leaving: bool,
     /// Whether kup has taken it out of its ReplicaSet.
-    pub(super) is_replaced: bool,
+    pub(crate) is_replaced: bool,
     /// Whether it lacks its image, a Secret or a ConfigMap.
-    pub(super) cannot_start: bool,
+    pub(crate) cannot_start: bool,
     /// Its place in [`Workload::revisions`].
-    pub(super) revision: Option<usize>,
-    pub(super) exit: Option<Box<Exit>>,
+    pub(crate) revision: Option<usize>,
+    pub(crate) exit: Option<Box<Exit>>,
     /// Whether it was steady after its last exit, but is not Ready now.
     was_steady: bool,
 }
@@ -120,17 +139,21 @@ pub(crate) struct Ending {
 }
 
 impl Pod {
-    pub(super) fn is_ending(&self) -> bool {
+    pub(crate) fn is_ending(&self) -> bool {
         self.ending.is_some()
     }
 
-    pub(super) fn can_run(&self) -> bool {
-        !self.is_homeless && !self.cannot_start
+    pub(crate) fn can_run(&self) -> bool {
+        !self.is_unschedulable && !self.cannot_start
     }
 
     /// Returns whether it has been Ready for long enough.
-    pub(super) fn is_steady(&self, settle: Duration, now: Duration) -> bool {
+    pub(crate) fn is_steady(&self, settle: Duration, now: Duration) -> bool {
         is_steady(self.ready_since, settle, now)
+    }
+
+    pub(crate) fn proves_revision(&self, now: Duration) -> bool {
+        self.is_steady(PROVEN, now)
     }
 
     /// Returns its entry in the list of its node, unless it is ending or leaving.
@@ -141,13 +164,13 @@ impl Pod {
 }
 
 /// Returns whether a pod has been Ready for long enough.
-pub(super) fn is_steady(ready_since: Option<Duration>, settle: Duration, now: Duration) -> bool {
+pub(crate) fn is_steady(ready_since: Option<Duration>, settle: Duration, now: Duration) -> bool {
     ready_since.is_some_and(|since| since <= now.saturating_sub(settle))
 }
 
 /// What happens to the pods of a workload in a drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
+pub(crate) enum Role {
     /// Their controller creates new ones.
     #[default]
     Moves,
@@ -159,182 +182,184 @@ pub(super) enum Role {
 
 /// The pods of one controller.
 #[derive(Default)]
-pub(super) struct Workload {
-    pub(super) role: Role,
-    pub(super) api_version: String,
+pub(crate) struct Workload {
+    pub(crate) role: Role,
+    pub(crate) api_version: String,
     /// The direct owners of its pods, such as the ReplicaSets of a Deployment.
-    pub(super) owners: Vec<OwnerReference>,
+    pub(crate) owners: Vec<OwnerReference>,
     /// The labels of its first pod.
-    pub(super) labels: BTreeMap<String, String>,
+    pub(crate) labels: BTreeMap<String, String>,
     /// Whether its pods have the annotation that tells kup not to wait.
-    pub(super) has_ignored_pods: bool,
+    pub(crate) has_ignored_pods: bool,
     /// The PDBs that select its pods, as `NAMESPACE/NAME`.
-    pub(super) budgets: Vec<String>,
+    pub(crate) budgets: Vec<String>,
     /// How many pods this budget lets be missing, unless an operator manages it.
-    pub(super) spare: Option<u32>,
+    pub(crate) spare: Option<u32>,
     /// Whether its pods have a negative priority, so that the scheduler gives their room to others.
     gives_way: bool,
     /// The labels that its nodes must have.
-    pub(super) node_selector: BTreeMap<String, String>,
+    pub(crate) node_selector: BTreeMap<String, String>,
     /// Whether its pods must be near other pods.
-    pub(super) needs_neighbours: bool,
+    pub(crate) needs_neighbours: bool,
     /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
-    pub(super) start_allowed: Duration,
+    pub(crate) start_allowed: Duration,
     /// Its controller, and when kup read it.
-    pub(super) controller: Option<(Controller, Duration)>,
+    pub(crate) controller: Option<(Controller, Duration)>,
     /// Whether it has got more pods than the controller wanted when kup read it.
-    pub(super) has_grown: bool,
+    pub(crate) has_grown: bool,
     /// The number of pods that are not ending.
-    pub(super) living: u32,
-    pub(super) ending: u32,
-    pub(super) ready: u32,
+    pub(crate) living: u32,
+    pub(crate) ending: u32,
+    pub(crate) ready: u32,
     /// The number of ready pods when this process first saw the cluster.
-    pub(super) ready_at_start: u32,
+    pub(crate) ready_at_start: u32,
     /// The number of ready pods that are leaving.
     leaving: u32,
     /// The number of the other ready pods on reserved nodes.
-    pub(super) reserved: u32,
+    pub(crate) reserved: u32,
     /// The living pods that are not Ready.
     unready: BTreeSet<Arc<str>>,
     /// For how many of them the scheduler finds no node.
-    pub(super) homeless: u32,
+    pub(crate) unschedulable: u32,
     /// How many of them have no node yet. This includes those that the scheduler has not tried.
-    pub(super) without_node: u32,
+    pub(crate) without_node: u32,
     /// How many of them have a container that has crashed or cannot start.
-    pub(super) failing: u32,
+    pub(crate) failing: u32,
     /// How many of the available pods have been Ready since each time.
     ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
-    pub(super) taken: BTreeMap<String, u32>,
+    pub(crate) taken: BTreeMap<String, u32>,
     /// How many nodes wait for it after they have let the next one begin.
-    pub(super) left_recovering: u32,
+    pub(crate) overlapping_waits: u32,
     /// The highest number of steady pods since the last eviction, and when it was reached.
-    pub(super) progress: (u32, Duration),
+    pub(crate) progress: (u32, Duration),
     /// When one of its pods last changed.
-    pub(super) changed_at: Duration,
+    pub(crate) changed_at: Duration,
     /// The lowest number of ready pods that this process has recorded.
-    pub(super) lowest: Option<u32>,
+    pub(crate) lowest: Option<u32>,
     /// The last reading that it has recorded.
-    pub(super) reading: Option<Reading>,
+    pub(crate) reading: Option<Reading>,
     /// Its living pods.
     uids: BTreeSet<Arc<str>>,
     /// The pod templates that this process has seen: the ReplicaSets of a Deployment, or else the revision hashes.
-    pub(super) revisions: IndexSet<String>,
-    pub(super) history: History,
+    pub(crate) revisions: IndexSet<String>,
+    pub(crate) history: History,
     /// Whether this process has seen a pod repeat its crash.
-    pub(super) has_crashed_again: bool,
+    pub(crate) has_crashed_again: bool,
 }
 
 impl Workload {
     /// Returns the revision that someone else is rolling out.
-    pub(super) fn rolling_revision(&self) -> Option<usize> {
+    pub(crate) fn rolling_revision(&self) -> Option<usize> {
         self.revisions.get_index_of(self.history.rollout.as_ref()?)
     }
 
     /// Returns whether kup waits for its pods.
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(crate) fn is_awaited(&self) -> bool {
         !self.has_ignored_pods
             && self.controller.as_ref().is_none_or(|(controller, _)| !controller.is_ignored)
     }
 
-    /// Returns how many of its pods have given way to others, and find no node. They hold no run.
-    pub(super) fn displaced(&self) -> u32 {
-        if self.gives_way { self.homeless } else { 0 }
+    /// Returns whether its controller is gone, or is being deleted.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted)
+    }
+
+    /// Returns how many of its pods have given way to others, and find no node. kup does not wait for them.
+    pub(crate) fn displaced(&self) -> u32 {
+        if self.gives_way { self.unschedulable } else { 0 }
     }
 
     /// Returns how many pods its controller wants, if kup knows this.
-    pub(super) fn wanted(&self) -> Option<u32> {
+    pub(crate) fn wanted(&self) -> Option<u32> {
         self.controller.as_ref()?.0.wanted
     }
 
     /// Returns how many pods it should have. The `replicas` of an operator need not be its number of pods.
-    pub(super) fn size(&self) -> u32 {
+    pub(crate) fn size(&self) -> u32 {
         if self.api_version == "apps/v1" { self.wanted().unwrap_or(self.living) } else { self.living }
     }
 
     /// Returns how long its pods must be Ready before they count.
-    pub(super) fn settle(&self) -> Duration {
+    pub(crate) fn settle(&self) -> Duration {
         self.controller.as_ref().map_or(SETTLE, |(controller, _)| controller.min_ready.max(SETTLE))
     }
 
     /// Returns the number of ready pods that are not leaving.
-    pub(super) fn available(&self) -> u32 {
+    pub(crate) fn available(&self) -> u32 {
         self.ready - self.leaving
     }
 
     /// Returns the number of those that have been Ready for long enough.
-    pub(super) fn steady(&self, now: Duration) -> u32 {
+    pub(crate) fn steady(&self, now: Duration) -> u32 {
         let latest = now.saturating_sub(self.settle());
         let fresh = self.ready_since.iter().rev().take_while(|(since, _)| **since > latest);
         self.available() - fresh.map(|(_, pods)| pods).sum::<u32>()
     }
 }
 
-impl Pods {
-    pub(super) fn len(&self) -> usize {
+impl PodCache {
+    pub(crate) fn len(&self) -> usize {
         self.by_uid.len()
     }
 
-    pub(super) fn get(&self, uid: &str) -> Option<&Pod> {
+    pub(crate) fn get(&self, uid: &str) -> Option<&Pod> {
         self.by_uid.get(uid)
     }
 
     /// Returns the pods of a node that are not ending.
-    pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         self.all_on(node).filter(|pod| !pod.is_ending())
     }
 
     /// Returns the pods of a node that are neither ending nor leaving, in the order of their workloads.
-    pub(super) fn present_on(&self, node: &str) -> &[PresentPod] {
-        match self.nodes.get(node) {
-            Some(node) => &node.present,
-            None => &[],
-        }
+    pub(crate) fn present_on(&self, node: &str) -> &[PresentPod] {
+        self.nodes.get(node).map_or(&[], |node| &node.present)
     }
 
     /// Returns all pods of a node.
-    pub(super) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
         uids.map(|uid| &self.by_uid[uid])
     }
 
-    pub(super) fn ids(&self) -> impl Iterator<Item = WorkloadId> + use<> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = WorkloadId> + use<> {
         (0..self.workloads.len()).map(WorkloadId)
     }
 
     /// Returns the living pods of a workload.
-    pub(super) fn of(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn of(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
         self.workloads[workload].uids.iter().map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the living pods of a workload that are not Ready.
-    pub(super) fn unready(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn unready(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
         self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the pods of a workload that are ending. This reads all pods, so it is only for a workload that is stuck.
-    pub(super) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
         self.by_uid.values().filter(move |pod| pod.workload == workload && pod.is_ending())
     }
 
     /// Returns the node of a pod, if it has one.
-    pub(super) fn node_of(&self, pod: &Pod) -> Option<&str> {
+    pub(crate) fn node_of(&self, pod: &Pod) -> Option<&str> {
         let (name, _) = self.nodes.get_index(pod.node?)?;
         Some(name.as_str())
     }
 
     /// Returns the workload with a name.
-    pub(super) fn id_of(&self, name: &str) -> Option<WorkloadId> {
+    pub(crate) fn id_of(&self, name: &str) -> Option<WorkloadId> {
         self.workloads.get_index_of(name).map(WorkloadId)
     }
 
     /// Returns the workload of the pods that a controller owns. For a ReplicaSet, this can be a Deployment.
-    pub(super) fn id_of_owner(&self, owner: &str) -> Option<WorkloadId> {
+    pub(crate) fn id_of_owner(&self, owner: &str) -> Option<WorkloadId> {
         self.owner_names.get(owner).copied()
     }
 
     /// Returns the workload with a name, and adds it if it has had no pod in this process.
-    pub(super) fn add_name(&mut self, name: &str) -> WorkloadId {
+    pub(crate) fn add_name(&mut self, name: &str) -> WorkloadId {
         let entry = self.workloads.entry(name.to_string());
         let index = WorkloadId(entry.index());
         entry.or_default();
@@ -342,17 +367,17 @@ impl Pods {
     }
 
     /// Returns the name of a workload.
-    pub(super) fn name(&self, workload: WorkloadId) -> &str {
+    pub(crate) fn name(&self, workload: WorkloadId) -> &str {
         self.workloads.get_index(workload.0).map_or("", |(name, _)| name)
     }
 
     /// Returns whether a drain is about to take the pods of a node.
-    pub(super) fn is_reserved(&self, node: &str) -> bool {
+    pub(crate) fn is_reserved(&self, node: &str) -> bool {
         self.nodes.get(node).is_some_and(|node| node.is_reserved)
     }
 
     /// Reserves the pods of a node for its drain, or releases them.
-    pub(super) fn reserve(&mut self, node: &str, is_reserved: bool) {
+    pub(crate) fn reserve(&mut self, node: &str, is_reserved: bool) {
         let index = self.index_of_node(node);
         if self.nodes[index].is_reserved == is_reserved {
             return;
@@ -368,7 +393,7 @@ impl Pods {
     }
 
     /// Sets the pods that a node takes from its workloads.
-    pub(super) fn set_taken(&mut self, node: &str, takes: &BTreeMap<String, u32>, now: Duration) {
+    pub(crate) fn set_taken(&mut self, node: &str, takes: &BTreeMap<String, u32>, now: Duration) {
         for name in self.taken.remove(node).unwrap_or_default().keys() {
             self.workloads[name].taken.remove(node);
         }
@@ -384,7 +409,7 @@ impl Pods {
     }
 
     /// Records whether kup evicts a pod.
-    pub(super) fn set_leaving(&mut self, uid: &str, is_leaving: bool) {
+    pub(crate) fn set_leaving(&mut self, uid: &str, is_leaving: bool) {
         let known = self.by_uid.get_key_value(uid).filter(|(_, pod)| pod.is_leaving != is_leaving);
         let Some(uid) = known.map(|(uid, _)| uid.clone()) else { return };
         if let Some(pod) = self.remove(&uid) {
@@ -393,7 +418,7 @@ impl Pods {
     }
 
     /// Applies a pod of a list or of the watch. The last argument has the time of the watch and of the wall.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         object: &PodObject<'_>,
         is_deleted: bool,
@@ -419,11 +444,8 @@ impl Pods {
         }
 
         if let Some(old) = old.as_ref().filter(|old| !old.is_ending()) {
-            if old.proves_revision(now)
-                && self.workloads[old.workload]
-                    .rolling_revision()
-                    .is_some_and(|rolling| old.revision == Some(rolling))
-            {
+            let rolling = self.workloads[old.workload].rolling_revision();
+            if old.proves_revision(now) && rolling.is_some() && old.revision == rolling {
                 self.incidents.push((Incident::Proven, old.clone()));
             }
             if new.as_ref().is_none_or(Pod::is_ending)
@@ -505,9 +527,7 @@ impl Pods {
             unready_version: has_version.then(|| Arc::from(&*metadata.resource_version)),
             ending,
             is_failing,
-            is_homeless: status
-                .condition("PodScheduled")
-                .is_some_and(|scheduled| scheduled.status == "False"),
+            is_unschedulable: status.condition("PodScheduled").is_some_and(|one| one.status == "False"),
             is_leaving: old.is_some_and(|old| old.is_leaving),
             is_replaced: metadata.annotations.replaced.is_some(),
             cannot_start: is_failing && status.cannot_start(),
@@ -529,7 +549,7 @@ impl Pods {
     }
 
     /// Removes the pods that a complete list does not have.
-    pub(super) fn keep_only(&mut self, listed: &HashSet<String>) {
+    pub(crate) fn keep_only(&mut self, listed: &HashSet<String>) {
         let gone: Vec<Arc<str>> =
             self.by_uid.keys().filter(|uid| !listed.contains(&***uid)).cloned().collect();
         for uid in gone {
@@ -538,88 +558,60 @@ impl Pods {
         }
     }
 
-    /// Adds a pod to its node, and to the numbers of its workload. `remove` does the opposite.
     fn insert(&mut self, uid: Arc<str>, pod: Pod) {
-        let mut is_reserved = false;
-        if let Some(node) = pod.node {
-            let node = &mut self.nodes[node];
-            node.uids.insert(uid.clone());
-            if let Some(present) = pod.present() {
-                let place = node.present.partition_point(|other| *other < present);
-                node.present.insert(place, present);
-            }
-            is_reserved = node.is_reserved;
-        }
-
-        let workload = &mut self.workloads[pod.workload];
-        if pod.is_ending() {
-            workload.ending += 1;
-        } else {
-            workload.living += 1;
-            workload.uids.insert(uid.clone());
-        }
-        // A ready pod is either leaving or available. An available one is also reserved if a drain is about to take it.
-        match pod.ready_since {
-            Some(_) if pod.is_leaving => workload.leaving += 1,
-            Some(since) => {
-                workload.reserved += u32::from(is_reserved);
-                *workload.ready_since.entry(since).or_default() += 1;
-            }
-            None if pod.is_ending() => {}
-            None => {
-                workload.unready.insert(uid.clone());
-                workload.homeless += u32::from(pod.is_homeless);
-                workload.without_node += u32::from(pod.node.is_none());
-                workload.failing += u32::from(pod.is_failing);
-            }
-        }
-        workload.ready += u32::from(pod.ready_since.is_some());
-
+        self.tally(&uid, &pod, true);
         self.by_uid.insert(uid, pod);
     }
 
-    /// Takes a pod from its node, and from the numbers of its workload. This is the opposite of `insert`.
     fn remove(&mut self, uid: &str) -> Option<Pod> {
-        let pod = self.by_uid.remove(uid)?;
-        let mut is_reserved = false;
-        if let Some(node) = pod.node {
-            let node = &mut self.nodes[node];
-            node.uids.remove(uid);
-            if let Some(present) = pod.present()
-                && let Ok(place) = node.present.binary_search(&present)
-            {
-                node.present.remove(place);
+        let (uid, pod) = self.by_uid.remove_entry(uid)?;
+        self.tally(&uid, &pod, false);
+        Some(pod)
+    }
+
+    /// Adds a pod to its node and to the numbers of its workload, or takes it from both.
+    fn tally(&mut self, uid: &Arc<str>, pod: &Pod, is_added: bool) {
+        let list =
+            |uids: &mut BTreeSet<_>| if is_added { uids.insert(uid.clone()) } else { uids.remove(uid) };
+        let count = |number: &mut u32, counts: bool| {
+            *number = if is_added { *number + u32::from(counts) } else { *number - u32::from(counts) };
+        };
+
+        let is_reserved = pod.node.is_some_and(|node| self.nodes[node].is_reserved);
+        if let Some(node) = pod.node.map(|node| &mut self.nodes[node]) {
+            list(&mut node.uids);
+            match pod.present().map(|present| (present, node.present.binary_search(&present))) {
+                Some((present, Ok(place) | Err(place))) if is_added => node.present.insert(place, present),
+                Some((_, Ok(place))) => _ = node.present.remove(place),
+                Some((_, Err(_))) | None => {}
             }
-            is_reserved = node.is_reserved;
         }
 
         let workload = &mut self.workloads[pod.workload];
-        if pod.is_ending() {
-            workload.ending -= 1;
-        } else {
-            workload.living -= 1;
-            workload.uids.remove(uid);
+        count(&mut workload.ending, pod.is_ending());
+        count(&mut workload.living, !pod.is_ending());
+        count(&mut workload.ready, pod.ready_since.is_some());
+        if !pod.is_ending() {
+            list(&mut workload.uids);
         }
+        // A ready pod is either leaving or available. An available one is also reserved if a drain is about to take it.
         match pod.ready_since {
-            Some(_) if pod.is_leaving => workload.leaving -= 1,
+            Some(_) if pod.is_leaving => count(&mut workload.leaving, true),
             Some(since) => {
-                workload.reserved -= u32::from(is_reserved);
-                // One pod less has been Ready since this time. The last one removes the entry.
-                if let Some(pods @ 2..) = workload.ready_since.remove(&since) {
-                    workload.ready_since.insert(since, pods - 1);
+                count(&mut workload.reserved, is_reserved);
+                count(workload.ready_since.entry(since).or_default(), true);
+                if workload.ready_since[&since] == 0 {
+                    workload.ready_since.remove(&since);
                 }
             }
             None if pod.is_ending() => {}
             None => {
-                workload.unready.remove(uid);
-                workload.homeless -= u32::from(pod.is_homeless);
-                workload.without_node -= u32::from(pod.node.is_none());
-                workload.failing -= u32::from(pod.is_failing);
+                list(&mut workload.unready);
+                count(&mut workload.unschedulable, pod.is_unschedulable);
+                count(&mut workload.without_node, pod.node.is_none());
+                count(&mut workload.failing, pod.is_failing);
             }
         }
-        workload.ready -= u32::from(pod.ready_since.is_some());
-
-        Some(pod)
     }
 
     fn index_of_node(&mut self, node: &str) -> usize {
@@ -638,7 +630,7 @@ impl Pods {
         let known = owner.and_then(|owner| self.owners.get(&owner.uid).copied());
         let index = known.unwrap_or_else(|| self.add_workload(object, owner));
         self.workloads[index].has_ignored_pods |=
-            super::annotations::ignores(metadata.annotations.health.as_deref());
+            annotations::ignores(metadata.annotations.health.as_deref());
         index
     }
 
@@ -692,4 +684,35 @@ fn revision_of(object: &PodObject<'_>) -> Option<String> {
     }
     let mut labels: BTreeMap<String, String> = object.metadata.labels.parse().unwrap_or_default();
     labels.remove("controller-revision-hash")
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::applications::watch::tests::{WEB, state_with};
+
+    #[test]
+    fn a_workload_counts_its_pods_by_their_state() {
+        // ready, living, unschedulable and ending pods
+        for (pods, expected) in [
+            ("a@w1 b@w2", (2, 2, 0, 0)),
+            ("a@w1 b@w2:starting", (1, 2, 0, 0)),
+            ("a@w1 b:pending", (1, 2, 1, 0)),
+            ("a@w1 b@w2 b@w2:ending", (1, 1, 0, 1)),
+            ("a@w1 b:pending b:deleted", (1, 1, 0, 0)),
+        ] {
+            let web = &state_with(pods).pods.workloads[WEB];
+            assert_eq!((web.ready, web.living, web.unschedulable, web.ending), expected, "{pods}");
+        }
+    }
+
+    #[test]
+    fn an_evicted_pod_is_missing_at_once_and_no_longer_reserved() {
+        let mut cache = state_with("a@w1 b@w1 c@w2").pods;
+        cache.reserve("w1", true);
+        cache.set_leaving("a", true);
+        assert_eq!((cache.workloads[WEB].available(), cache.workloads[WEB].reserved), (2, 1));
+
+        cache.reserve("w1", false);
+        assert_eq!((cache.workloads[WEB].available(), cache.workloads[WEB].reserved), (3, 0));
+    }
 }

@@ -1,0 +1,170 @@
+//! Finds the workloads whose pods no other node can take, so that a drain does not wait for a replacement that cannot start.
+
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
+use kube::api::{Api, ListParams};
+
+use crate::api::Source;
+use crate::applications::health::evidence::counts;
+use crate::applications::prelude::*;
+use crate::checks::MOST_NAMED;
+use crate::health;
+use crate::scheduling::cordon::CORDONED;
+use crate::scheduling::{is_about, is_selected, is_tolerated};
+
+type Placed = Vec<(String, PodSpec)>;
+
+/// Fails before the cordon if a drain would keep a last pod for nodes that do not return in this run. Otherwise each attempt
+/// would take the other pods for nothing.
+pub(crate) async fn ensure_room(watch: &Watch, cx: &Context, node: &str) -> Result<()> {
+    if cx.inventory.excluded.is_empty() || watch.goes_back() {
+        return Ok(());
+    }
+    let (nodes, pods) = read_placement(watch, node, &workloads_only_on(watch, node)).await?;
+    for (workload, spec) in &pods {
+        let mut others = Vec::new();
+        let mut are_cordoned = true;
+        for other in &nodes {
+            let name = api::name(&other.metadata);
+            if name != node && is_tolerated(other, spec) && is_selected(other, spec) {
+                are_cordoned &=
+                    api::is_cordoned(other) && api::annotation(&other.metadata, CORDONED).is_some();
+                others.push(name.to_string());
+            }
+        }
+        if are_cordoned && are_left_out(cx, &others) {
+            return Err(no_room(node, workload, &others));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the workloads that can only run on a node. Their pods leave together, because no new one can start meanwhile.
+pub(crate) async fn pinned_workloads(watch: &Watch, cx: &Context, node: &str) -> Result<Vec<String>> {
+    let mut workloads = workloads_only_on(watch, node);
+    workloads.retain(|workload| !selects_other_worker(watch, workload, node));
+
+    // The inventory has no taints, and a node can have joined since the plan.
+    let (nodes, pods) = read_placement(watch, node, &workloads).await?;
+    for (workload, spec) in &pods {
+        // The taint of a worker can be gone in a moment, for example after its reboot.
+        let may_run = |other: &Node| {
+            let name = api::name(&other.metadata);
+            let is_control_plane = cx.inventory.nodes.get(name).is_some_and(|known| known.control_plane);
+            name != node && is_selected(other, spec) && !(is_control_plane && is_reserved(other, spec))
+        };
+        if nodes.iter().any(may_run) {
+            workloads.retain(|other| other != workload);
+        }
+    }
+    Ok(workloads)
+}
+
+/// Reads all nodes, and the pods that some workloads have on one of them, each with its workload.
+async fn read_placement(watch: &Watch, node: &str, workloads: &[String]) -> Result<(Vec<Node>, Placed)> {
+    if workloads.is_empty() {
+        return Ok(Default::default());
+    }
+    let kube = &watch.kube;
+    let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, Source::Etcd))?;
+    let placed = |pod: &Pod| Some((watch.workload_name(pod.metadata.uid.as_ref()?)?, pod.spec.clone()?));
+    Ok((
+        nodes.to_vec(),
+        pods.iter().filter_map(placed).filter(|(name, _)| workloads.contains(name)).collect(),
+    ))
+}
+
+/// Returns the workloads that have several ready pods, and all of them on one node. Its drain cannot finish unless another
+/// node takes one. With a disruption budget, the API decides.
+fn workloads_only_on(watch: &Watch, node: &str) -> Vec<String> {
+    let state = watch.state();
+    let now = watch.now();
+
+    let mut names = Vec::new();
+    for (index, own) in state.workloads_on(node, now) {
+        let counts = counts(&state, index, now);
+        if own.ready >= counts.available.max(2) && counts.keeps_last_pod() && !counts.has_budget {
+            names.push(state.pods.name(index).to_string());
+        }
+    }
+    if watch.settings.only_warns_at(node) { Vec::new() } else { names }
+}
+
+/// Returns whether the node selector of a workload fits a worker of the inventory other than `node`.
+fn selects_other_worker(watch: &Watch, workload: &str, node: &str) -> bool {
+    let state = watch.state();
+    let selector = &state.pods.workloads[workload].node_selector;
+    watch.session.inventory.nodes.values().any(|other| {
+        let is_worker = other.name != node && !other.control_plane && !other.outside_cluster;
+        is_worker && selector.iter().all(|(key, value)| other.labels.get(key) == Some(value))
+    })
+}
+
+/// Returns the other nodes that kup drains and that may take a pod for which there is no node now. It starts when one of them is back.
+pub(crate) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Result<Vec<String>> {
+    let pending =
+        || pods.iter().filter(|pod| health::pod::unschedulable(pod).is_some()).flat_map(|pod| &pod.spec);
+    if pending().next().is_none() {
+        return Ok(Vec::new());
+    }
+
+    let cordoned = ListParams::default().fields("spec.unschedulable=true");
+    let nodes = api::list("list the cordoned nodes", &Api::<Node>::all(kube.clone()), cordoned).await?;
+    let may_take = |node: &&Node| {
+        let is_ours = api::annotation(&node.metadata, CORDONED).is_some();
+        is_ours && pending().any(|spec| is_tolerated(node, spec) && is_selected(node, spec))
+    };
+    let names = nodes.iter().filter(may_take).filter_map(|node| node.metadata.name.clone());
+    Ok(names.filter(|name| name != drained).collect())
+}
+
+/// Returns whether a node has the taint of the control plane, and a pod does not tolerate it.
+fn is_reserved(node: &Node, pod: &PodSpec) -> bool {
+    const TAINT: &str = "node-role.kubernetes.io/control-plane";
+    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    let mut tolerations = pod.tolerations.iter().flatten();
+    taints.any(|taint| taint.key == TAINT && taint.effect == "NoSchedule")
+        && !tolerations.any(|toleration| is_about(toleration, TAINT, "NoSchedule"))
+}
+
+/// Returns whether there are some nodes, and the run has left out all of them.
+pub(crate) fn are_left_out(cx: &Context, nodes: &[String]) -> bool {
+    !nodes.is_empty() && nodes.iter().all(|node| cx.inventory.excluded.contains(node))
+}
+
+/// Returns the failure of a drain whose pods need one of the nodes that are `left_out`. It has no finding to accept: the
+/// workload is healthy as soon as its node is in service, so the next attempt would count all of its pods again.
+pub(crate) fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failure {
+    let (pods, nodes) = (title(workload), first_of(left_out, MOST_NAMED));
+    let message = format!(
+        "the pods of {pods} fit on no node except {node}, because the run has cordoned and excluded {nodes}"
+    );
+    let first = &left_out[0];
+    let before =
+        format!("add a node, or fix {first} and run `kubectl uncordon {first}`; then resume the run. With ");
+    let after =
+        format!(", the run no longer waits for any workload, and this one is down until {node} is back");
+    let hint = Advice::new(&before, Remedy::set("health", "warn"), &after);
+    let failure = Failure::last(message).with_hint(hint).blaming(Culprit::cluster().blocking(node));
+    Failure { pauses: true, ..failure }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_control_plane_node_takes_only_the_pods_that_tolerate_its_taint() {
+        let taint = json!([{ "key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule" }]);
+        for (taints, tolerations, expected) in [
+            (json!([]), json!([]), false),
+            (taint.clone(), json!([]), true),
+            (taint.clone(), json!([{ "operator": "Exists" }]), false),
+            (taint, json!([{ "key": "gpu", "operator": "Exists" }]), true),
+        ] {
+            let node = serde_json::from_value(json!({ "spec": { "taints": taints } })).unwrap();
+            let pod =
+                serde_json::from_value(json!({ "containers": [], "tolerations": tolerations })).unwrap();
+            assert_eq!(is_reserved(&node, &pod), expected, "{taints} {tolerations}");
+        }
+    }
+}

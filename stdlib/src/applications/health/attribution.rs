@@ -1,0 +1,113 @@
+//! Finds the pods that fail through no fault of the run: in an old crash loop, in another team's rollout, or after another
+//! client's eviction.
+
+use engine::workload_history::Cause;
+
+use super::Unrelated;
+use crate::applications::prelude::*;
+use crate::applications::watch::pod_cache::{Pod, SETTLE};
+
+/// Returns the pods that a workload lacks through no fault of the run.
+pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Option<Unrelated> {
+    let workload = &state.pods.workloads[index];
+    let history = &workload.history;
+    let has_history = !history.flapping.is_empty() || history.rollout.is_some() || history.evicted > 0;
+    let cannot_start = workload.failing > 0 && state.pods.unready(index).any(|pod| pod.cannot_start);
+    if !has_history && !cannot_start && !has_accepted_crashes(state, index) {
+        return None;
+    }
+
+    // The successor of a flapping or evicted pod inherits its excuse.
+    let original =
+        state.pods.of(index).filter(|pod| !pod.is_leaving && history.flapping.contains(&*pod.name));
+    let mut flapping = history.flapping.len().saturating_sub(original.count());
+    let mut evicted = history.evicted;
+    let rollout = unproven_revision(state, index, now);
+
+    let mut causes = Vec::new();
+    let mut others = 0;
+    for pod in state.pods.of(index).filter(|pod| !pod.is_leaving) {
+        if pod.is_steady(workload.settle(), now) {
+            others += 1;
+        } else if let Some(cause) = own_cause(state, pod, rollout, now) {
+            causes.push(cause);
+        } else if flapping > 0 && pod.can_run() {
+            flapping -= 1;
+            causes.push(Cause::Flapping);
+        } else if evicted > 0 && !state.is_on_touched_node(pod) {
+            evicted -= 1;
+            causes.push(Cause::Evicted);
+        } else {
+            others += 1;
+        }
+    }
+
+    let uncreated = workload.size().saturating_sub(others + causes.len() as u32);
+    causes.extend(std::iter::repeat_n(Cause::Flapping, flapping.min(uncreated as usize)));
+    Some(Unrelated { cause: *causes.first()?, pods: causes.len() as u32, others })
+}
+
+/// Returns how many of the `needed` pods of a workload the run must answer for.
+pub(crate) fn without_unrelated(state: &State, index: WorkloadId, needed: u32, now: Duration) -> u32 {
+    unrelated(state, index, now).map_or(needed, |unrelated| unrelated.lower(needed))
+}
+
+/// Returns whether the run is not at fault if this pod fails.
+pub(crate) fn is_unrelated(state: &State, pod: &Pod, now: Duration) -> bool {
+    own_cause(state, pod, unproven_revision(state, pod.workload, now), now).is_some()
+}
+
+fn own_cause(state: &State, pod: &Pod, rollout: Option<usize>, now: Duration) -> Option<Cause> {
+    let name = state.pods.name(pod.workload);
+    if state.pods.workloads[pod.workload].history.flapping.contains(&*pod.name) && pod.can_run() {
+        return Some(Cause::Flapping);
+    }
+    if pod.exit.is_some() && has_accepted_crashes(state, pod.workload) {
+        return Some(Cause::Accepted);
+    }
+    if rollout.is_some() && pod.revision == rollout && !fails_only_here(state, pod, now) {
+        return Some(Cause::Rollout);
+    }
+    let is_untouched = !state.is_on_touched_node(pod) && !may_have_evicted(state, name);
+    (pod.cannot_start && is_untouched).then_some(Cause::CannotStart)
+}
+
+/// A crash loop has no fixed number of ready pods that a user could accept.
+fn has_accepted_crashes(state: &State, index: WorkloadId) -> bool {
+    state.pods.workloads[index].history.crashes.values().any(|crashes| crashes.count > 1)
+        && state.notes.before_accepting.contains_key(state.pods.name(index))
+}
+
+/// Returns whether a pod fails on a changed node, while the same revision runs for longer on an unchanged one.
+fn fails_only_here(state: &State, pod: &Pod, now: Duration) -> bool {
+    let longer = SETTLE + Duration::from_secs(pod.exit.as_ref().map_or(0, |exit| exit.uptime));
+    let mut equals = state.pods.of(pod.workload).filter(|other| other.revision == pod.revision);
+    state.is_on_changed_node(pod)
+        && equals.any(|other| {
+            !state.is_on_changed_node(other) && other.exit.is_none() && other.is_steady(longer, now)
+        })
+}
+
+/// Returns the revision that someone else is rolling out, unless it is known to work.
+fn unproven_revision(state: &State, index: WorkloadId, now: Duration) -> Option<usize> {
+    let revision = state.pods.workloads[index].rolling_revision()?;
+    let is_proven =
+        state.pods.of(index).any(|pod| pod.revision == Some(revision) && pod.proves_revision(now));
+    if is_proven { None } else { Some(revision) }
+}
+
+/// Returns whether the run itself may have edited a workload. An upgrade replaces the system's add-ons, and a user's command
+/// can be `kubectl`. The rollout of a regressed workload is an attempt to repair it, which can fail.
+pub(crate) fn may_have_edited(state: &State, name: &str) -> bool {
+    let changes = &state.notes.changes;
+    let is_worker = |host: &String| state.inventory.nodes.get(host).is_some_and(Node::is_worker);
+    parts(name).0 == api::SYSTEM
+        || changes.edits_objects
+        || changes.failed.contains(name)
+        || !changes.custom_hosts.iter().all(|host| host.as_ref().is_some_and(is_worker))
+}
+
+pub(crate) fn may_have_evicted(state: &State, name: &str) -> bool {
+    let changes = &state.notes.changes;
+    changes.drained.contains(name) || changes.replaces_nodes || may_have_edited(state, name)
+}

@@ -1,0 +1,304 @@
+//! What a run knows about the workloads of its cluster: their pods now, and their numbers before each drain.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use engine::applications::{Count, Notes};
+use engine::problem::culprit::LastingProblem;
+use rustc_hash::FxHashMap;
+
+use super::pod_cache::{Pod, PodCache, Role, WorkloadId, is_steady};
+use crate::api::LiveNode;
+use crate::applications::rules::{Missing, OwnPods};
+use crate::verb::*;
+
+/// How current the pod cache is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum CacheStatus {
+    /// It has not listed them yet.
+    #[default]
+    Unread,
+    /// A watch reports each change.
+    Watching,
+    /// It knows them as they were at this time, or later.
+    Listed(Duration),
+    /// The API does not answer.
+    Broken(Reason),
+    /// kup lacks the right to list them.
+    Forbidden,
+}
+
+impl CacheStatus {
+    pub(crate) fn is_current(&self) -> bool {
+        matches!(self, CacheStatus::Watching | CacheStatus::Listed(_))
+    }
+
+    /// Returns why the pods are not known as they are at a time, or later.
+    pub(crate) fn problem(&self, since: Duration) -> Problem {
+        match self {
+            CacheStatus::Watching | CacheStatus::Forbidden => None,
+            CacheStatus::Listed(at) if *at >= since => None,
+            CacheStatus::Unread | CacheStatus::Listed(_) => Some(Reason::default()),
+            CacheStatus::Broken(why) => Some(why.clone()),
+        }
+    }
+}
+
+/// The state of one wait for workloads.
+#[derive(Default)]
+pub(crate) struct Wait {
+    pub(crate) began: Duration,
+    /// Since when the objects of operators have been healthy.
+    pub(crate) healthy_since: Option<Duration>,
+    /// How long it may make no progress, if its step has its own limit.
+    pub(crate) limit: Option<Duration>,
+    pub(crate) overlap: Overlap,
+    /// The last reason, and when kup made it.
+    pub(crate) shown: Option<(Reason, Duration)>,
+    pub(crate) lasting: LastingProblem,
+}
+
+/// Whether the next node may begin during a wait, as far as is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Overlap {
+    #[default]
+    Undecided,
+    /// The node itself is as healthy as before.
+    NodeIsHealthy,
+    /// A pod has failed. It can be Ready for a moment after each crash, so this lasts.
+    Never,
+}
+
+/// What the watch knows about the cluster.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) pods: PodCache,
+    pub(crate) status: CacheStatus,
+    /// Whether this process has listed the pods.
+    pub(crate) has_listed: bool,
+    /// What the journal has recorded about nodes and workloads.
+    pub(crate) notes: Notes,
+    pub(crate) inventory: Arc<Inventory>,
+    /// When kup last listed the PDBs.
+    pub(crate) budgets_at: Option<Duration>,
+    /// The PDBs that drains bypass.
+    pub(crate) bypassed: BTreeSet<String>,
+    /// The nodes whose lane is open, and whose drain has not begun.
+    pub(crate) expected: BTreeSet<String>,
+    /// Since when each drained node is in service again.
+    pub(crate) back_since: HashMap<String, Duration>,
+    /// The drained nodes, each with the time at which kup has read it.
+    pub(crate) recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
+    /// The nodes that may have had no steady pod of an application since their last drain.
+    pub(crate) unproven: BTreeSet<String>,
+    /// The nodes that have let the next one begin, each with its workloads.
+    pub(crate) overlapping: FxHashMap<String, Vec<WorkloadId>>,
+    /// The wait of each node or step.
+    pub(crate) waits: FxHashMap<String, Wait>,
+    /// The warnings about things that kup cannot watch, each with whether a step has shown it.
+    warnings: BTreeMap<String, bool>,
+}
+
+impl State {
+    /// Derives the state from the notes of earlier processes.
+    pub(crate) fn new(notes: Notes, inventory: Arc<Inventory>, now: Duration) -> State {
+        let mut state = State { notes, inventory, ..State::default() };
+        for (name, history) in &state.notes.history {
+            let index = state.pods.add_name(name);
+            state.pods.workloads[index].history.clone_from(history);
+        }
+        state.notes.left_out_nodes.extend(state.inventory.excluded.iter().cloned());
+        state.unproven.extend(state.inventory.nodes.keys().cloned());
+        for node in Vec::from_iter(state.notes.nodes.keys().cloned()) {
+            state.note_changed(&node, now);
+        }
+        state
+    }
+
+    /// Updates what follows from the note of a node.
+    pub(crate) fn note_changed(&mut self, node: &str, now: Duration) {
+        self.note_overlapping(node);
+        let note = self.notes.nodes.get(node);
+        self.expected.remove(node);
+        self.recent_nodes.remove(node);
+        self.pods.reserve(node, note.is_some_and(|note| !note.is_back && !note.has_failed));
+        if note.is_some_and(|note| note.is_back) {
+            self.back_since.entry(node.to_string()).or_insert(now);
+            self.unproven.insert(node.to_string());
+            return;
+        }
+
+        self.back_since.remove(node);
+        self.pods.set_taken(node, note.map_or(&BTreeMap::new(), |note| &note.takes), now);
+        if note.is_none() {
+            self.waits.remove(node);
+        }
+    }
+
+    /// Notes in the workloads of a node whether it has let the next one begin, and still waits for them.
+    pub(crate) fn note_overlapping(&mut self, node: &str) {
+        for index in self.overlapping.remove(node).unwrap_or_default() {
+            self.pods.workloads[index].overlapping_waits -= 1;
+        }
+
+        let Some(note) = self.notes.nodes.get(node).filter(|note| note.is_back && note.has_let_next_begin)
+        else {
+            return;
+        };
+        let workloads: Vec<WorkloadId> = note.takes.keys().map(|name| self.pods.add_name(name)).collect();
+        for index in &workloads {
+            self.pods.workloads[*index].overlapping_waits += 1;
+        }
+        self.overlapping.insert(node.to_string(), workloads);
+    }
+
+    /// Remembers that kup cannot watch something.
+    pub(crate) fn warn(&mut self, warning: String) {
+        self.warnings.entry(warning).or_default();
+    }
+
+    /// Returns the warnings that no step has shown yet.
+    pub(crate) fn new_warnings(&mut self) -> Vec<String> {
+        let mut new = Vec::new();
+        for (text, is_shown) in &mut self.warnings {
+            if !*is_shown {
+                *is_shown = true;
+                new.push(text.clone());
+            }
+        }
+        new
+    }
+
+    /// Returns the workloads that a drain of a node moves, and that kup waits for.
+    pub(crate) fn workloads_on(
+        &self,
+        node: &str,
+        now: Duration,
+    ) -> impl Iterator<Item = (WorkloadId, OwnPods)> {
+        let by_workload = self.pods.present_on(node).chunk_by(|one, other| one.workload == other.workload);
+        by_workload.filter_map(move |pods| {
+            let index = pods[0].workload;
+            let workload = &self.pods.workloads[index];
+            if workload.role != Role::Moves || !workload.is_awaited() {
+                return None;
+            }
+
+            let mut own = OwnPods::default();
+            for pod in pods {
+                own.ready += u32::from(pod.ready_since.is_some());
+                own.steady += u32::from(is_steady(pod.ready_since, workload.settle(), now));
+            }
+            Some((index, own))
+        })
+    }
+
+    /// Returns the size of a workload as kup would note it now. It is the noted one, unless the workload has been scaled or has
+    /// healed since.
+    pub(crate) fn count(&self, index: WorkloadId) -> Count {
+        let workload = &self.pods.workloads[index];
+        let Some(noted) = self.notes.counts.get(self.pods.name(index)) else {
+            let ready = workload.ready_at_start.max(workload.ready).min(workload.size());
+            return Count { ready, wanted: workload.wanted().unwrap_or(workload.size()), may_stop: false };
+        };
+
+        let wanted = workload.wanted().unwrap_or(noted.wanted);
+        let ready = noted.kept(wanted).max(workload.available().min(wanted));
+        Count { ready, wanted, may_stop: noted.may_stop && ready < 2 }
+    }
+
+    /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
+    pub(crate) fn need(&self, index: WorkloadId) -> u32 {
+        self.need_with(index, self.count(index))
+    }
+
+    /// Returns the same for a workload with this size.
+    pub(crate) fn need_with(&self, index: WorkloadId, count: Count) -> u32 {
+        if !self.is_protected(index) {
+            return 0;
+        }
+        // The pods that it lacked before can be the same ones.
+        let displaced = self.pods.workloads[index].displaced();
+        count.ready.min(count.wanted.max(count.ready).saturating_sub(displaced))
+    }
+
+    /// Returns whether the rules apply to a workload.
+    pub(crate) fn is_protected(&self, index: WorkloadId) -> bool {
+        let workload = &self.pods.workloads[index];
+        workload.is_awaited() && !workload.is_deleted()
+    }
+
+    /// Returns whether only its last ready pod is in the way. A user who accepts the workload then gives this pod up.
+    pub(crate) fn is_about_last_pod(&self, index: WorkloadId) -> bool {
+        self.pods.workloads[index].available() == 1 && self.need(index) < 2
+    }
+
+    /// Returns how many pods other nodes have taken from a workload so far. `own` are its reserved pods on this node.
+    pub(crate) fn taken_by_others(&self, index: WorkloadId, node: &str, own: u32) -> u32 {
+        let workload = &self.pods.workloads[index];
+        let others = workload.taken.values().sum::<u32>() - workload.taken.get(node).copied().unwrap_or(0);
+        others.saturating_sub(workload.reserved.saturating_sub(own))
+    }
+
+    /// Records the progress of a workload that lacks pods. Returns the time of its last progress.
+    pub(crate) fn note_progress(&mut self, index: WorkloadId, now: Duration) -> Duration {
+        let workload = &mut self.pods.workloads[index];
+        let steady = workload.steady(now);
+
+        // Only a new highest number of steady pods is progress.
+        if steady > workload.progress.0 {
+            workload.progress = (steady, now);
+        }
+        workload.progress.1
+    }
+
+    /// Counts a pod as missing from now on.
+    pub(crate) fn evict(&mut self, uid: &str, now: Duration) {
+        self.pods.set_leaving(uid, true);
+        if let Some(index) = self.pods.get(uid).map(|pod| pod.workload) {
+            let workload = &mut self.pods.workloads[index];
+            workload.progress = (workload.steady(now), now);
+        }
+    }
+
+    /// Returns the state of the pods that a workload lacks.
+    pub(crate) fn missing(&self, index: WorkloadId, now: Duration) -> Missing {
+        let workload = &self.pods.workloads[index];
+        Missing {
+            is_ending: workload.ending > 0 || workload.available() < workload.ready,
+            is_starting: self.pods.unready(index).any(|pod| !pod.is_unschedulable),
+            is_unschedulable: workload.unschedulable > 0,
+            is_drained: workload.taken.values().sum::<u32>() > workload.reserved,
+            quiet: now.saturating_sub(workload.changed_at),
+        }
+    }
+
+    /// Returns whether a drain bypasses the PDB of a workload.
+    pub(crate) fn is_bypassed(&self, index: WorkloadId) -> bool {
+        self.pods.workloads[index].budgets.iter().any(|budget| self.bypassed.contains(budget))
+    }
+
+    pub(crate) fn unready_in_service(&self, index: WorkloadId) -> impl Iterator<Item = &Pod> {
+        let left_out = &self.notes.left_out_nodes;
+        self.pods
+            .unready(index)
+            .filter(move |pod| self.pods.node_of(pod).is_none_or(|node| !left_out.contains(node)))
+    }
+
+    /// Returns whether the run has changed or added a node.
+    pub(crate) fn is_changed(&self, node: &str) -> bool {
+        let changes = &self.notes.changes;
+        changes.changed.contains(node) || (changes.replaces_nodes && !self.inventory.nodes.contains_key(node))
+    }
+
+    /// Returns whether a pod is on a node that the run has changed or added.
+    pub(crate) fn is_on_changed_node(&self, pod: &Pod) -> bool {
+        self.pods.node_of(pod).is_some_and(|node| self.is_changed(node))
+    }
+
+    pub(crate) fn is_on_touched_node(&self, pod: &Pod) -> bool {
+        let Some(node) = self.pods.node_of(pod) else { return false };
+        self.is_changed(node)
+            || self.notes.changes.changing.contains(node)
+            || self.notes.nodes.contains_key(node)
+    }
+}

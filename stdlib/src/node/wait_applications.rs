@@ -1,0 +1,39 @@
+//! `wait applications`: waits until all that worked before the drain of a node works again.
+
+use crate::applications::recovery::{self, moved, overlap};
+use crate::applications::wait::next_wait;
+use crate::applications::{Drains, Watch};
+use crate::verb::*;
+
+pub(crate) struct WaitApplications;
+
+#[async_trait]
+impl Action for WaitApplications {
+    fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
+        false
+    }
+
+    async fn check(&self, _: &Context) -> Result<Check> {
+        Ok(needs("", ""))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        if let Some(watch) = Watch::of(cx) {
+            watch.begin_wait(args::node_of(cx)?);
+        }
+        self.poll(cx, &Value::None).await
+    }
+
+    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let node = args::node_of(cx)?;
+        let Some(Drains { watch, gates, .. }) = Drains::of(cx) else {
+            return Ok(Progress::Noted("no pods were evicted".into()));
+        };
+        let check = recovery::check_recovery(watch, gates, node).await;
+        let Some((mut reason, again)) = next_wait(watch, node, check).await? else {
+            return Ok(Progress::Noted(moved::recovery_summary(watch, node)));
+        };
+        reason.lets_next_begin = overlap::lets_next_begin(watch, node).await;
+        Ok(pending(&Value::None, reason, again))
+    }
+}
