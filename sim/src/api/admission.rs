@@ -126,7 +126,9 @@ fn call(world: &World, webhook: &Value, new: &mut Value, creator: Creator) -> Re
         return Ok(());
     };
     let Some(behaviour) = Backend::of(service) else { return Ok(()) };
-    if !backend::pods(world, service).iter().any(|one| backend::is_ready(one)) {
+    // The first pods of a cluster are older than its webhooks.
+    let is_first = creator == Creator::Controller && world.now().is_zero();
+    if !is_first && !backend::pods(world, service).iter().any(|one| backend::is_ready(one)) {
         let address = object::text(&service["spec"], "clusterIP");
         return failed_call(webhook, &format!("dial tcp {address}:443: connect: connection refused"));
     }

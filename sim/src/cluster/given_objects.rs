@@ -7,7 +7,7 @@ use super::fixed_objects;
 use crate::object;
 use crate::shape::objects;
 use crate::store::kind::KINDS;
-use crate::world::World;
+use crate::world::{Backend, World};
 
 const CRDS: &str = "customresourcedefinitions";
 
@@ -15,7 +15,16 @@ const CRDS: &str = "customresourcedefinitions";
 pub(super) fn add(world: &mut World) {
     let mut given = objects::parse(&world.shape).expect("a shape is validated before its start");
     given.sort_by_key(|one| one["kind"] != "CustomResourceDefinition");
-    for one in given {
+    let slices = given.iter().filter(|one| one["kind"] == "EndpointSlice");
+    let served: Vec<Value> =
+        slices.map(|one| object::labels(one)["kubernetes.io/service-name"].clone()).collect();
+    for mut one in given {
+        // A Service gets the endpoints of its selector, unless the shape lists them.
+        let has_selector =
+            one["kind"] == "Service" && object::fields(&one["spec"]["selector"]).next().is_some();
+        if has_selector && Backend::of(&one).is_none() && !served.contains(&one["metadata"]["name"]) {
+            one["metadata"]["annotations"][Backend::ANNOTATION] = json!(Backend::Accepts);
+        }
         store(world, one);
     }
 }
@@ -39,10 +48,20 @@ fn store(world: &mut World, mut given: Value) {
         world.store.update(&resource, &namespace, &name, |stored| merge_patch::strategic(stored, &given));
         return;
     }
+    drop_nulls(&mut given);
     if resource == "pods" && given["status"].is_null() {
         given["status"] = json!({ "phase": "Pending" });
     }
     world.store.insert(&resource, given);
+}
+
+/// An API server stores no field whose value is null, and charts write many.
+fn drop_nulls(value: &mut Value) {
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|_, field| !field.is_null());
+        fields.values_mut().for_each(drop_nulls);
+    }
+    value.as_array_mut().into_iter().flatten().for_each(drop_nulls);
 }
 
 /// Returns the resource of an object, and whether it is namespaced. An unknown kind gets a CRD.

@@ -74,6 +74,7 @@ impl Cluster {
         let world = Arc::new(Mutex::new(world));
         tokio::spawn(kubelet_sync::watch_nodes(world.clone()));
         tokio::spawn(pods::watch_pods(world.clone()));
+        tokio::spawn(kubelet_sync::clients::watch_clients(world.clone()));
         tokio::spawn(controllers::run(world.clone(), controllers));
         crate::managed::start(&world);
         scenario::start(&world);

@@ -23,7 +23,10 @@ pub(crate) fn parse(shape: &Shape) -> Result<Vec<Value>, ShapeError> {
         }
     }
 
-    for (number, one) in (1..).zip(&objects) {
+    for (number, one) in (1..).zip(&mut objects) {
+        if let (Some(prefix), "") = (one["metadata"]["generateName"].as_str(), object::name(one)) {
+            one["metadata"]["name"] = format!("{prefix}{number}").into();
+        }
         let name = object::name(one);
         if name.is_empty() || !one["apiVersion"].is_string() || !one["kind"].is_string() {
             return invalid(format!(

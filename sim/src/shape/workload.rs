@@ -48,6 +48,9 @@ pub struct Workload {
     pub startup: Duration,
     /// The image, if it matters. kup recognizes add-ons by their images.
     pub image: Option<String>,
+    /// A workload in the same namespace without which its containers exit, such as its database.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub needs: Option<String>,
 }
 
 /// The controller of some pods.
@@ -109,6 +112,7 @@ impl Default for Workload {
             grace_period: Duration::from_secs(30),
             startup: Duration::ZERO,
             image: None,
+            needs: None,
         }
     }
 }
@@ -154,6 +158,13 @@ pub(super) fn check(shape: &Shape) -> Result<(), ShapeError> {
         check_local_volumes(shape, workload)?;
         if let Some(pool) = pools.iter().find(|name| shape.pools.iter().all(|pool| pool.name != **name)) {
             return invalid(format!("workload `{namespace}/{name}`: unknown pool `{pool}`"));
+        }
+    }
+    for Workload { name, namespace, needs, .. } in shape.workloads.iter().flatten() {
+        if let Some(other) = needs.as_deref().filter(|other| !known.contains(&(namespace, other))) {
+            return invalid(format!(
+                "workload `{namespace}/{name}` needs the unknown workload `{namespace}/{other}`"
+            ));
         }
     }
     shape.budgets.iter().try_for_each(|budget| check_budget(budget, &known))

@@ -1,5 +1,5 @@
-//! The servers behind webhooks and aggregated APIs. An annotation of their Service says what they do. Any other Service
-//! admits each pod, because the simulator cannot know its answer.
+//! The servers behind webhooks and aggregated APIs. An annotation of their Service says what they do. Those of a shape accept each
+//! request, because the simulator cannot know their answer.
 
 use std::sync::Arc;
 
@@ -33,11 +33,14 @@ impl Backend {
     }
 }
 
-/// Returns the scheduled pods of such a Service, which selects them by the label `app`.
+/// Returns the scheduled pods that a Service selects.
 pub(crate) fn pods(world: &World, service: &Value) -> Vec<Arc<Value>> {
-    let label = format!("app={}", object::text(&service["spec"]["selector"], "app"));
-    let selected = world.store.read_pods_with(object::namespace(service), &label);
-    selected.filter(|one| !pod::node(one).is_empty()).collect()
+    let selector = || object::fields(&service["spec"]["selector"]);
+    let Some((key, value)) = selector().next() else { return Vec::new() };
+    let label = format!("{key}={}", value.as_str().unwrap_or_default());
+    let is_selected = |one: &Value| selector().all(|(key, value)| object::labels(one)[key] == *value);
+    let candidates = world.store.read_pods_with(object::namespace(service), &label);
+    candidates.filter(|one| is_selected(one) && !pod::node(one).is_empty()).collect()
 }
 
 /// Returns whether a pod is a ready endpoint.

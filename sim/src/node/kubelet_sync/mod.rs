@@ -6,6 +6,7 @@
 //!   store (bound pods, deleted pods) -----follow----> Running and Ready, or removed
 //! ```
 
+pub(crate) mod clients;
 pub(crate) mod mirror_pods;
 pub(crate) mod node_status;
 pub(crate) mod pods;

@@ -24,6 +24,7 @@ const ASKED: &str = "kup.dev/asked";
 /// Removes the budget of a pod that is to be evicted, if its operator is ready.
 pub(crate) fn lift(world: &mut World, object: &Value) {
     lift_of_shape(world, object);
+    lift_of_csi(world, object);
     let now = world.now();
     let name = pod::node(object);
     let budget = format!("{APP}-{name}");
@@ -33,6 +34,17 @@ pub(crate) fn lift(world: &mut World, object: &Value) {
     };
     if node.fault_lasts(FaultKind::OperatorBudget, now, MOVE_TIME) == Some(Duration::ZERO) {
         world.store.remove("poddisruptionbudgets", "default", &budget);
+    }
+}
+
+/// Longhorn keeps a pod of these two Deployments as long as a volume is attached (longhorn/longhorn#3304).
+fn lift_of_csi(world: &mut World, object: &Value) {
+    let app = object::text(object::labels(object), "app");
+    let has_volume = |one: &Value| !pod::node(one).is_empty() && pod::claims(one).next().is_some();
+    if matches!(app, "csi-attacher" | "csi-provisioner")
+        && !world.store.list("pods").any(|one| has_volume(one))
+    {
+        world.store.remove("poddisruptionbudgets", "longhorn-system", app);
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
 }
 
 /// Returns the problem of a pod whose container always ends with this exit code and reason.
-pub(super) fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
+pub(crate) fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
     let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
     let name = object::name(object);
     let namespace = object::namespace(object);
