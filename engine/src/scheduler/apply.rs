@@ -212,12 +212,18 @@ impl State {
                     self.end_probe(*step);
                 }
             }
-            Event::ApprovalAsked { gate, .. } => self.open_approvals.push(*gate),
+            Event::ApprovalAsked { gate, .. } => {
+                self.open_approvals.push(*gate);
+                self.refused_approval = None;
+            }
             Event::ApprovalGiven { gate, .. } => {
                 self.open_approvals.retain(|open| open != gate);
                 self.approved.insert(*gate);
             }
-            Event::ApprovalRefused { gate, .. } => self.open_approvals.retain(|open| open != gate),
+            Event::ApprovalRefused { gate, .. } => {
+                self.open_approvals.retain(|open| open != gate);
+                self.refused_approval = Some(*gate);
+            }
 
             Event::HookStarted { fired, reason, output } => {
                 self.hook_started(plan, *fired, reason.clone(), output.clone())

@@ -48,6 +48,8 @@ pub struct State {
     pub backing_off: usize,
     /// The gates that wait for an approval, in the order in which it was requested.
     pub open_approvals: Vec<Gate>,
+    /// The gate whose approval was refused, until the run asks again.
+    pub refused_approval: Option<Gate>,
     /// The gates that wait for their maintenance window, with the time at which it opens.
     pub awaited_windows: BTreeMap<Gate, String>,
     /// The nodes that a user excluded from the rest of the run.

@@ -4,7 +4,7 @@
 use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law;
-use engine::plan::StepId;
+use engine::plan::{Gate, StepId};
 use engine::problem::{Remedy, Values, culprit};
 use engine::scheduler::{Mode, StepState};
 use stdlib::finding::NODE_TEST;
@@ -230,10 +230,16 @@ fn resume(saved: &RunRecord) -> Proposal {
     Proposal::new(Remedy::resume(), purpose)
 }
 
-/// Returns the commands that roll back the nodes with a failure, one node each.
+/// Returns the commands that roll back the nodes with a failure and the rejected canaries, one node each.
 pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
     let scheduler = saved.scheduler();
     let mut nodes = culprits::nodes_to_roll_back(saved);
+    if let Some(Gate::Scope(each)) = saved.state().refused_approval
+        && let Some(each) = saved.plan().lanes(each).filter(|_| nodes.is_empty())
+    {
+        let canaries = each.lanes.iter().filter_map(|lane| saved.plan().node_of(*lane));
+        nodes.extend(canaries.filter(|node| scheduler.can_roll_back_node(node)).map(str::to_string));
+    }
     // For the only node of a run, `kup rollback` does the same.
     nodes
         .retain(|node| !scheduler.changes_only(&[node.as_str()]) || scheduler.point_of_no_return().is_some());

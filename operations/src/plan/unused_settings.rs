@@ -74,6 +74,20 @@ impl UnusedSettings {
             notes.push(format!("settings that this playbook does not use: {names}"));
         }
 
+        let mut loops = plan.scope_ids().filter_map(|id| plan.lanes(id));
+        let has_canary = loops.any(|each| (1..each.lanes.len()).contains(&each.canary));
+        for name in ["soak", "canary_question", "canary_pods"].into_iter().filter(|name| plan.is_set(name)) {
+            let is_idle = match plan.params.get(name) {
+                None | Some(Value::None | Value::Duration(0) | Value::Bool(false)) => false,
+                Some(Value::Text(question)) => !plan.approvals.values().any(|asked| asked.contains(question)),
+                // A playbook can also wait with the verb `soak`.
+                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == Kind::Soak),
+            };
+            if is_idle {
+                notes.push(format!("`{name}` has no effect, because no node follows a canary"));
+            }
+        }
+
         let monitors = plan.applications.as_ref().is_some_and(|settings| !settings.urls.is_empty());
         if monitors && planned.session.ports.kube.is_none() {
             notes.push("`url` is not monitored, because the run has no cluster".to_string());

@@ -142,6 +142,19 @@ fn a_run_with_nohup_continues_when_its_terminal_closes() {
 }
 
 #[test]
+fn a_rejected_canary_can_be_rolled_back() {
+    let kup = Kup::new();
+    let line = "kup upgrade v1.34.2 --yes --sim 1+2@v1.33.4 --set canary_question=Healthy";
+    let Some(terminal) = Terminal::open(&kup, (120, 40), line) else { return };
+    terminal.shows("Healthy [y/N]");
+    terminal.types("n");
+    terminal.shows("exit 3");
+    kup.run("status").prints("--node w1");
+    kup.run("rollback --node w1 --yes").prints("w1");
+    assert!(!kup.run("status").stdout.contains("--node w1"));
+}
+
+#[test]
 fn closing_the_terminal_does_not_refuse_an_approval() {
     let kup = Kup::new().with(
         "app.kup",

@@ -56,6 +56,9 @@ impl<'p> Draft<'p> {
         let canaries = if each.canary.is_some() { Some(lanes.canary) } else { None };
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
+        if elements.is_empty() && each.canary.is_some() {
+            self.empty_canary_loops.push(scope);
+        }
         if !one_by_one && matches!(batch[..], [BatchSize::Share(_)]) && self.takes_batch_setting(each) {
             self.plan.eaches_with_batch_setting.push(scope);
         }

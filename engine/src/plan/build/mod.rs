@@ -20,6 +20,7 @@ mod policies;
 mod pools;
 mod question;
 mod recovery;
+mod server_canary;
 mod stale_facts;
 mod triggers;
 mod undo;
@@ -96,6 +97,7 @@ fn expand_all(
     }
     draft.note_defaults();
     expand::pass(&mut draft); // stages, loops, choices and tasks become scopes and steps
+    server_canary::pass(&mut draft); // without workers, a control plane node is the canary
     edges::pass(&mut draft); // the order of the text becomes edges
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
@@ -201,6 +203,8 @@ struct Draft<'p> {
     node_settings: BTreeMap<String, NodeSettings>,
     /// Whether a loop, a call or an attachment chooses the batch of workers.
     has_own_batch: bool,
+    /// The loops that have `canary=`, and no node.
+    empty_canary_loops: Vec<ScopeId>,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -315,6 +319,7 @@ impl<'p> Draft<'p> {
             untested: Untested::default(),
             node_settings: BTreeMap::new(),
             has_own_batch: false,
+            empty_canary_loops: Vec::new(),
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),
