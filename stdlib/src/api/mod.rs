@@ -329,18 +329,38 @@ pub(crate) async fn find_node(kube: &kube::Client, name: &str) -> Result<Option<
     find(&format!("read node {name}"), Api::<Node>::all(kube.clone()).get(name)).await
 }
 
-/// Returns the image of kube-proxy, or `None` if the cluster does not have it: a network plugin can replace it.
+/// Returns the image of kube-proxy, or `None` if the cluster does not run it: a network plugin can replace it.
 pub(crate) async fn proxy_image(kube: &kube::Client) -> Result<Option<String>> {
-    let set = part::<DaemonSet, Spec<Template>>(kube, Some(SYSTEM), "kube-proxy");
-    let pod = find("read the DaemonSet kube-proxy", set).await?.and_then(|set| set.spec?.template.spec);
+    let set = part::<DaemonSet, Proxy>(kube, Some(SYSTEM), "kube-proxy");
+    let set = find("read the DaemonSet kube-proxy", set).await?.filter(|set| !is_switched_off(&set.status));
+    let pod = set.and_then(|set| set.spec?.template.spec);
     let mut containers = pod.into_iter().flat_map(|pod| pod.containers);
-    Ok(containers.find(|container| container.name == "kube-proxy").and_then(|proxy| proxy.image))
+    let image = containers.find(|container| container.name == "kube-proxy").and_then(|proxy| proxy.image);
+    Ok(image.filter(|image| !replaces_proxy(image)))
+}
+
+/// Returns whether the DaemonSet `kube-proxy` runs another program that does its job.
+pub(crate) fn replaces_proxy(image: &str) -> bool {
+    ["kube-router", "cilium"].iter().any(|name| without_tag(image).ends_with(name))
 }
 
 /// The part of an object that describes what it should be.
 #[derive(Clone, Deserialize)]
 pub(crate) struct Spec<T> {
     pub(crate) spec: Option<T>,
+}
+
+/// Returns whether the status of a DaemonSet says that it matches no node. A new one has zeros until its controller has seen it.
+pub(crate) fn is_switched_off(status: &Json) -> bool {
+    status["desiredNumberScheduled"] == 0
+        && status["observedGeneration"].as_u64().is_some_and(|seen| seen > 0)
+}
+
+#[derive(Deserialize)]
+struct Proxy {
+    spec: Option<Template>,
+    #[serde(default)]
+    status: Json,
 }
 
 #[derive(Deserialize)]

@@ -183,7 +183,8 @@ fn judge(
             continue;
         }
 
-        let text = format!("the cluster has no {name}, so kup skips the addon/{name} phase of kubeadm {to}");
+        let text =
+            format!("{name} was removed or replaced, so kup skips the addon/{name} phase of kubeadm {to}");
         let disabled = match reads_disabled {
             true => format!("`{part}: {{ disabled: true }}` in the ClusterConfiguration, or "),
             false => String::new(),
@@ -284,7 +285,7 @@ mod tests {
     #[tokio::test]
     async fn warns_about_a_removed_addon() {
         let back =
-            "the cluster has no kube-proxy, so kup skips the addon/kube-proxy phase of kubeadm v1.34.2";
+            "kube-proxy was removed or replaced, so kup skips the addon/kube-proxy phase of kubeadm v1.34.2";
         assert!(check("v1.34.2", json!({}), &[], [false, true]).unwrap().contains(back));
         let well = "kubeadm v1.34.2 supports the options";
         assert_eq!(check("v1.34.2", json!({}), &["addon/kube-proxy"], [false, true]).unwrap(), well);

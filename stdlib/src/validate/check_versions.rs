@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::api::LiveNode;
+use crate::applications::Watch;
 use crate::kubeadm::installer;
 use crate::verb::*;
 
@@ -31,7 +32,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kubelet = |node: &&LiveNode| other(&format!("kubelet on {}", node.name), &node.kubelet_version);
     let mut others: Vec<String> = nodes.iter().filter_map(kubelet).collect();
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
-    others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default())));
+    let mut old_proxy = proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default()));
+    others.extend(old_proxy.take_if(|_| !skips_proxy(cx)));
     if cx.inventory.hides_control_plane() {
         let shown = api::call("read the API server version", kube.apiserver_version()).await?;
         others.extend(other("the API server", &shown.git_version));
@@ -54,7 +56,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if !left_out.is_empty() {
         text += &format!("; excluded: {}", left_out.join(", "));
     }
-    Ok(Note::from(text).with_warnings(installer::reminder(&cx.inventory, &target)))
+    let skipped = old_proxy
+        .map(|proxy| format!("{proxy} was not upgraded because of `skip_phases`; upgrade it yourself"));
+    Ok(Note::from(text).with_warnings(skipped).with_warnings(installer::reminder(&cx.inventory, &target)))
+}
+
+/// Returns whether the run has told kubeadm to leave kube-proxy alone.
+fn skips_proxy(cx: &Context) -> bool {
+    let steps = Watch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
+    let mut phases = steps.flat_map(|step| read_texts(step.args.get("skip_phases")));
+    phases.any(|phase| phase == "addon" || phase == "addon/kube-proxy")
 }
 
 fn component(pod: &Pod, target: &Version) -> Option<String> {

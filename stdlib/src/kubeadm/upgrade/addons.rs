@@ -29,13 +29,13 @@ const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
 /// Why kubeadm must leave an add-on as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Spared {
-    /// The cluster does not have it. Another program may replace it, as Cilium does for kube-proxy.
+    /// The cluster does not run it. Another program may replace it, as Cilium does for kube-proxy.
     Removed,
     /// Its image has the tag `now`, and kubeadm would go back to `then`.
     Newer { now: String, then: String },
 }
 
-/// Reads the pod template of an add-on, or returns `None` if the cluster does not have the add-on. A template that kup
+/// Reads the pod template of an add-on, or returns `None` if the cluster does not run that of kubeadm. A template that kup
 /// cannot parse counts as empty.
 pub(crate) async fn pods_of(kube: &kube::Client, name: &str) -> Result<Option<PodTemplateSpec>> {
     let kind = if name == PROXY {
@@ -55,8 +55,22 @@ pub(crate) async fn pods_of(kube: &kube::Client, name: &str) -> Result<Option<Po
     };
 
     // With `from_value`, the compiler would build a second parser for all parts of a pod.
-    let template = found.map(|object| object.data["spec"]["template"].to_string());
+    let template = found
+        .filter(|object| !is_replaced(name, &object.data))
+        .map(|object| object.data["spec"]["template"].to_string());
     Ok(template.map(|template| serde_json::from_str(&template).unwrap_or_default()))
+}
+
+/// Returns whether an add-on exists, but is no longer kubeadm's. Calico's eBPF mode switches kube-proxy off with a node selector,
+/// and the CoreDNS chart has another selector, which kubeadm could not change: kubernetes/kubeadm#1499.
+fn is_replaced(name: &str, object: &Json) -> bool {
+    if name == PROXY {
+        let image = object["spec"]["template"]["spec"]["containers"][0]["image"].as_str();
+        return api::is_switched_off(&object["status"]) || image.is_some_and(api::replaces_proxy);
+    }
+    object["spec"]["selector"]
+        .get("matchLabels")
+        .is_some_and(|labels| *labels != json!({ "k8s-app": "kube-dns" }))
 }
 
 /// Returns why the kubeadm of a version must leave an add-on as it is. `cluster` is the ClusterConfiguration.
