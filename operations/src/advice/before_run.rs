@@ -54,6 +54,12 @@ pub fn way_out(planned: &Planned, args: &RunOptions) -> Option<WayOut> {
     if !drains::certain_pauses(&planned.drains).iter().all(settles) {
         return None;
     }
+
+    // The setting would also cover the workloads that are deployed later. But an explicit `refuse` overrides an acceptance.
+    let emptydirs = planned.drains.losses.emptydir_findings();
+    if !emptydirs.is_empty() && !planned.plan.is_set("emptydir") && set.shift_remove("emptydir").is_some() {
+        accept.extend(emptydirs);
+    }
     Some(WayOut { set, accept: accept.into_iter().collect() })
 }
 

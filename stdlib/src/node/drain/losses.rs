@@ -241,6 +241,13 @@ impl Losses {
         losses
     }
 
+    /// Returns the findings with which a person allows the refused emptyDirs, and no others.
+    pub fn emptydir_findings(&self) -> Vec<String> {
+        let refused =
+            self.with(Decision::Refused).into_iter().filter(|loss| loss.kind == LossKind::EmptyDirs);
+        refused.map(|loss| crate::finding::DATA_LOSS.at(&loss.application, "").name()).collect()
+    }
+
     /// Returns why a drain waits before its first eviction, if it does.
     pub(super) fn awaited(&self) -> Problem {
         let awaited = self.with(Decision::Awaited);
@@ -268,7 +275,11 @@ impl Losses {
             let names: Vec<&str> = data.iter().map(|loss| loss.application.as_str()).collect();
             let names = if names.len() > NAMED { count(names.len(), "workload") } else { names.join(", ") };
             texts.push(format!("the emptyDir data of {names}"));
-            hints.push(allow_emptydir());
+            let accept = engine::problem::accepting(&self.emptydir_findings());
+            hints.push(allow_emptydir().reworded(format!(
+                "`{}` deletes only this data; `--set emptydir=delete` also covers every other workload",
+                accept.trim_start()
+            )));
         }
         if !bare.is_empty() {
             let pods: Vec<String> = bare.iter().flat_map(|loss| loss.pods.clone()).collect();
