@@ -195,7 +195,7 @@ impl Harm {
     /// A resumed process takes the pods that it finds missing for an old shortage. The baseline shows if the run has lost them.
     fn with_baseline(&mut self, workload: &str, state: Reading) -> Reading {
         let (Reading::Low { ready, before } | Reading::Short { ready, before }) = state else { return state };
-        let is_unrelated = self.cause(workload).is_some_and(|cause| cause != Cause::ApiOutage);
+        let is_unrelated = self.cause(workload).is_some_and(|cause| !cause.is_outage());
         if is_unrelated || self.intact.get(workload).is_none_or(|had| ready >= *had) {
             return state;
         }
@@ -207,12 +207,12 @@ impl Harm {
         self.history.get(workload)?.unrelated
     }
 
-    /// Returns the workloads with trouble that is not a regression. A restart in an API outage counts only if it has ended.
+    /// Returns the workloads with trouble that is not a regression. A restart in an outage counts only if it has ended.
     pub fn unrelated(&self) -> IndexMap<&str, Cause> {
         let mut all = IndexMap::new();
         for (name, history) in &self.history {
             let Some(cause) = history.unrelated else { continue };
-            if cause != Cause::ApiOutage || (self.missing(name).is_none() && !history.has_crashed()) {
+            if !cause.is_outage() || (self.missing(name).is_none() && !history.has_crashed()) {
                 all.insert(name.as_str(), cause);
             }
         }
@@ -225,12 +225,13 @@ impl Harm {
         all
     }
 
-    /// Returns how often each workload has crashed that was stable before. A single crash on an unchanged node is left out.
+    /// Returns how often each workload has restarted that was stable before. A single crash on an unchanged node is left out.
     pub fn crashes(&self) -> IndexMap<&str, u32> {
         let mut all = IndexMap::new();
         for (name, history) in self.history.iter().filter(|(_, one)| one.flapping.is_empty()) {
-            for crashes in history.crashes.values().filter(|one| one.on_changed_node || one.count > 1) {
-                *all.entry(name.as_str()).or_default() += crashes.count;
+            let all_pods = history.crashes.values();
+            for crashes in all_pods.filter(|one| one.on_changed_node || one.in_outage || one.count > 1) {
+                *all.entry(name.as_str()).or_default() += crashes.restarts.max(crashes.count);
             }
         }
         all

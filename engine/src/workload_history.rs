@@ -18,6 +18,9 @@ pub struct History {
     /// The pods that were crashing repeatedly before the run's first change.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub flapping: BTreeSet<String>,
+    /// Whether a container had exited with 0 before the run, as a CI runner does after each job.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub completes: bool,
     /// The revision that someone else is rolling out, until one of its pods has proven that it works.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<String>,
@@ -33,8 +36,8 @@ pub struct History {
 }
 
 impl History {
-    /// Returns whether a pod has crashed outside an API outage.
-    pub(crate) fn has_crashed(&self) -> bool {
+    /// Returns whether a pod has crashed outside an outage.
+    pub fn has_crashed(&self) -> bool {
         self.crashes.values().any(|crashes| crashes.count > 0)
     }
 }
@@ -47,8 +50,14 @@ pub struct Crashes {
     pub node: String,
     /// Whether kup had changed this node.
     pub on_changed_node: bool,
-    /// How often it has crashed in a row. Exits during an API outage do not count.
+    /// How often it has crashed in a row. Exits during an outage do not count.
     pub count: u32,
+    /// How often its kubelet has restarted it during the run.
+    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    pub restarts: u32,
+    /// Whether it has exited while the run had taken another workload down.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_outage: bool,
     /// When it last crashed, in seconds since the Unix epoch.
     pub at: i64,
     /// How many seconds it had run by then.
@@ -73,11 +82,18 @@ pub enum Cause {
     CannotStart,
     /// It restarted while the API was down.
     ApiOutage,
+    /// It restarted while the run had taken another workload down.
+    WorkloadOutage,
     /// A user has accepted its crash loop.
     Accepted,
 }
 
 impl Cause {
+    /// Returns whether the run has taken away something that the workload may need.
+    pub(crate) fn is_outage(self) -> bool {
+        matches!(self, Cause::ApiOutage | Cause::WorkloadOutage)
+    }
+
     /// Describes the workload in a few words.
     pub fn text(self) -> &'static str {
         match self {
@@ -87,6 +103,7 @@ impl Cause {
             Cause::Evicted => "evicted by something other than kup",
             Cause::CannotStart => "missing image or configuration on an unchanged node",
             Cause::ApiOutage => "restarted while the API was down",
+            Cause::WorkloadOutage => "restarted while kup was moving another workload",
             Cause::Accepted => "its crashes were accepted",
         }
     }

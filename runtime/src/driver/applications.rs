@@ -73,6 +73,16 @@ impl Executor {
         job.check().await
     }
 
+    /// Delays a step that disrupts its node, while the change of an earlier node may have broken a workload.
+    pub(super) async fn await_stability(&self, id: StepId, attempt: u32) -> Result<(), Failure> {
+        let step = self.plan.step(id);
+        let (Some(applications), Some(node)) = (&self.applications, &step.node) else { return Ok(()) };
+        if step.effect != dsl::program::Effect::DisruptsNode || !step.changes() || step.drains() {
+            return Ok(());
+        }
+        applications.await_stability(node, &|reason| self.send(Input::Waiting(id, attempt, reason))).await
+    }
+
     /// Waits for the applications of a node after a rollback has undone its drain.
     pub(super) async fn await_recovery(&self, step: StepId, attempt: u32) -> Result<(), Failure> {
         if !self.plan.step(step).drains() {

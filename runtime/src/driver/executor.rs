@@ -374,6 +374,9 @@ impl Executor {
         if let Err(failure) = self.pass_checkpoint(step, Moment::Before, &job.cx).await {
             return self.send(Input::Failed(step, attempt, failure));
         }
+        if let Err(failure) = Box::pin(self.await_stability(step, attempt)).await {
+            return self.send(Input::Failed(step, attempt, failure));
+        }
 
         let tests = self.node_tests.as_deref();
         let has_test = tests.is_some_and(|tests| {

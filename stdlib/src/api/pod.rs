@@ -41,7 +41,15 @@ pub(crate) struct Exit {
     pub(crate) pod_created: i64,
     /// Whether the runtime has lost the container, as in a reboot.
     pub(crate) is_reboot: bool,
+    pub(crate) is_success: bool,
     pub(crate) text: String,
+}
+
+impl Exit {
+    /// Returns the kubelet's restart count, which grows only when the container runs again.
+    pub(crate) fn restarts(&self) -> u32 {
+        self.count.saturating_sub(u32::from(self.running_since.is_none()))
+    }
 }
 
 impl PodObject<'_> {
@@ -81,6 +89,7 @@ fn exit_of(container: &Json) -> Option<Exit> {
         running_since,
         pod_created: 0,
         is_reboot: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
+        is_success: end["exitCode"] == 0,
         text,
     })
 }
@@ -101,7 +110,11 @@ impl Part<'_> {
 
     /// Parses a list, but only if it contains a word.
     fn items_with(self, word: &str) -> Vec<Json> {
-        Part(self.0.filter(|text| text.get().contains(word))).parse().unwrap_or_default()
+        Part(self.0.filter(|_| self.contains(word))).parse().unwrap_or_default()
+    }
+
+    pub(crate) fn contains(self, word: &str) -> bool {
+        self.0.is_some_and(|text| text.get().contains(word))
     }
 }
 
@@ -161,6 +174,13 @@ pub(crate) struct Spec<'a> {
 }
 
 impl Spec<'_> {
+    /// Returns the resources of the containers, if a change to them restarts one.
+    pub(crate) fn restarting_resources(&self) -> Option<Box<str>> {
+        let containers = self.containers.items_with("RestartContainer");
+        let resources = containers.iter().map(|container| container["resources"].to_string());
+        (!containers.is_empty()).then(|| resources.collect())
+    }
+
     /// Returns whether the pod must be near other pods.
     pub(crate) fn needs_neighbours(&self) -> bool {
         let affinity: Json = self.affinity.parse().unwrap_or_default();

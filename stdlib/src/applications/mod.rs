@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! rules.rs         the decisions as pure functions, shared with the forecast
-//! watch/           the pod cache, and each node's state before its drain
+//! watch/           the pod cache, each node's state before its drain, and the run's outages
 //! prelude.rs       the names that all later parts use
 //! admission/       dry runs of replacement pods
 //! wait/            the loop that waits, explains and gives up
@@ -12,6 +12,7 @@
 //! informer.rs      lists and watches the pods
 //! gates/           the custom resources of operators
 //! load_balancers/  takes a node out of the load balancers of Services
+//! placement.rs     finds the pods that no other node can take
 //! pre_cordon/      the checks before a cordon
 //! eviction/        which pod may leave now
 //! recovery/        the wait after the uncordon
@@ -28,6 +29,7 @@ pub mod gates;
 pub(crate) mod health;
 mod informer;
 mod load_balancers;
+pub(crate) mod placement;
 pub(crate) mod pre_cordon;
 mod prelude;
 pub(crate) mod recovery;
@@ -168,6 +170,10 @@ impl Applications for Drains {
 
     async fn await_turn(&self, cx: &Context, node: &str, step: StepId, waiting: OnWait<'_>) -> Result<()> {
         wait_until_ready(&self.watch, node, waiting, || self.pre_cordon.check(cx, node, step, waiting)).await
+    }
+
+    async fn await_stability(&self, node: &str, waiting: OnWait<'_>) -> Result<()> {
+        health::crashes::protect_good_pods(&self.watch, node, waiting).await
     }
 
     async fn await_recovery(&self, node: &str, waiting: OnWait<'_>) -> Result<()> {

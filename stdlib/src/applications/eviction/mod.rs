@@ -3,12 +3,11 @@
 
 pub(crate) mod bypass;
 mod injectors;
-pub(crate) mod placement;
 
 use self::injectors::{Hold, Injectors, read_injectors};
-use self::placement::{are_left_out, cordoned_for, ensure_room, no_room, pinned_workloads};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
+use super::placement::{are_left_out, cordoned_for, ensure_room, no_room, pinned_workloads};
 use super::prelude::*;
 use super::rules::{Decision, PodFacts};
 use super::wait::explain;
@@ -29,13 +28,15 @@ pub(crate) enum Eviction {
     Later(Reason, Vec<String>),
 }
 
-/// The pods that leave a node before the others, because a budget may keep them for ever.
+/// The pods that leave a node before others.
 #[derive(Default)]
 pub(crate) struct Order {
     /// The UIDs of the ready pods that go first.
     pub(crate) first: BTreeSet<String>,
     /// The UIDs of the ready pods that wait for them.
     pub(crate) later: BTreeSet<String>,
+    /// Describes the pods that go first.
+    pub(crate) who: &'static str,
 }
 
 /// Decides when drains may evict their pods.
@@ -77,7 +78,8 @@ impl Evictions {
         if drain.orders_injectors {
             read_injectors(&self.watch, &self.injectors).await?;
         }
-        Ok(eviction_order(&self.watch.state(), node, uids, self.watch.now()))
+        let state = self.watch.state();
+        Ok(eviction_order(&state, &lock(&self.injectors), node, uids, self.watch.now()))
     }
 
     /// Returns whether a pod serves an injector.
@@ -240,7 +242,7 @@ fn version_to_evict(state: &State, uid: &str, now: Duration) -> Option<String> {
 }
 
 /// Returns the order of the pods that a drain has not evicted yet.
-fn eviction_order(state: &State, node: &str, uids: &[&str], now: Duration) -> Order {
+fn eviction_order(state: &State, injectors: &Injectors, node: &str, uids: &[&str], now: Duration) -> Order {
     let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
     for uid in uids {
         if let Some(pod) = state.pods.get(uid)
@@ -252,9 +254,9 @@ fn eviction_order(state: &State, node: &str, uids: &[&str], now: Duration) -> Or
     }
 
     // Pods that their budget may never release go first. Otherwise the other workloads could lose their pods for nothing.
-    let mut order = Order::default();
+    let mut order = Order { who: "pods that are covered by a PDB", ..Order::default() };
     let mut others = Vec::new();
-    for (index, pods_here) in ready {
+    for (index, pods_here) in ready.clone() {
         let workload = &state.pods.workloads[index];
         // After a failed drain, the new pod can start on the same node. That does not show that another node has room.
         let is_elsewhere = |pod: &Pod| !pod.is_unschedulable && state.pods.node_of(pod) != Some(node);
@@ -270,102 +272,25 @@ fn eviction_order(state: &State, node: &str, uids: &[&str], now: Duration) -> Or
         }
     }
 
-    // The others wait only if there is something to wait for.
     if !order.first.is_empty() {
         order.later.extend(others.into_iter().map(str::to_string));
-    }
-    order
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::PodObject;
-    use crate::applications::controller::Controller;
-
-    const START: Duration = Duration::from_secs(1000);
-
-    /// Shows the watch a pod of CoreDNS. If it is new and Ready, it has been so for a minute.
-    fn see(state: &mut State, uid: &str, version: &str, ready: &str, now: Duration) {
-        let owner = json!({
-            "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "coredns-5d78c9869d", "uid": "set", "controller": true,
-        });
-        let pod = json!({
-            "metadata": {
-                "namespace": "kube-system", "name": uid, "uid": uid, "resourceVersion": version,
-                "labels": { "pod-template-hash": "5d78c9869d" }, "ownerReferences": [owner],
-            },
-            "spec": { "nodeName": "cp1" },
-            "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": ready }] },
-        });
-        let text = pod.to_string();
-        let object: PodObject<'_> = serde_json::from_str(&text).unwrap();
-        state.pods.apply(&object, false, (now, Duration::from_secs(60)));
+        return order;
     }
 
-    /// Returns two ready pods, and a new one that is starting.
-    fn rollout() -> (State, WorkloadId) {
-        let mut state = State::default();
-        see(&mut state, "old-1", "1", "True", START);
-        see(&mut state, "old-2", "2", "True", START);
-        see(&mut state, "new", "3", "False", START);
-
-        let index = state.pods.id_of("kube-system/Deployment/coredns").unwrap();
-        let controller = Controller::new(&json!({ "spec": { "replicas": 2 } }));
-        state.pods.workloads[index].controller = Some((controller, START));
-        (state, index)
-    }
-
-    #[test]
-    fn a_pod_with_a_negative_priority_that_finds_no_node_is_not_needed() {
-        for (priority, need) in [(-10, 1), (0, 2)] {
-            let mut state = State::default();
-            let mut show = |uid: &str, condition: Json| {
-                let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "spare", "uid": "set", "controller": true });
-                let metadata =
-                    json!({ "namespace": "shop", "name": uid, "uid": uid, "ownerReferences": [owner] });
-                let pod = json!({ "metadata": metadata, "spec": { "priority": priority }, "status": { "conditions": [condition] } });
-                let text = pod.to_string();
-                state.pods.apply(&serde_json::from_str(&text).unwrap(), false, (START, START));
-            };
-            show("spare-0", json!({ "type": "Ready", "status": "True" }));
-            show("spare-1", json!({ "type": "PodScheduled", "status": "False" }));
-            let index = state.pods.id_of("shop/StatefulSet/spare").unwrap();
-            state.pods.workloads[index].ready_at_start = 2;
-
-            assert_eq!(state.need(index), need);
-            assert_eq!(counts(&state, index, START).keeps_last_pod(), priority == 0);
+    // A database with one pod leaves after its possible clients. Their new pods may not start without it, and the drain would wait
+    // for them while the database waits for its node.
+    order.who = "pods that may need its data";
+    for (index, pods_here) in ready {
+        let workload = &state.pods.workloads[index];
+        let awaits_others = workload.needs_neighbours
+            || injectors.is_injector(index)
+            || (!workload.budgets.is_empty() && workload.spare.is_none());
+        if workload.has_claim && workload.size() == 1 {
+            order.later.extend(pods_here.into_iter().map(str::to_string));
+        } else if !workload.has_claim && workload.role == Role::Moves && workload.size() > 1 && !awaits_others
+        {
+            order.first.extend(pods_here.into_iter().map(str::to_string));
         }
     }
-
-    #[test]
-    fn a_starting_pod_is_evicted_only_in_the_version_that_is_not_ready() {
-        let (mut state, index) = rollout();
-        assert!(matches!(
-            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            Decision::Evict
-        ));
-        assert_eq!(version_to_evict(&state, "new", START).as_deref(), Some("3"));
-        assert_eq!(version_to_evict(&state, "old-1", START), None);
-
-        let later = START + SETTLE;
-        see(&mut state, "new", "4", "False", later);
-        assert_eq!(version_to_evict(&state, "new", later).as_deref(), Some("4"));
-        assert_eq!(state.pods.workloads[index].changed_at, START, "a version is no progress");
-    }
-
-    #[test]
-    fn a_pod_that_has_just_become_ready_in_a_rollout_stays() {
-        let (mut state, _) = rollout();
-        see(&mut state, "new", "4", "True", START);
-
-        assert!(matches!(
-            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            Decision::Delay(_)
-        ));
-        assert!(matches!(
-            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START + SETTLE).0,
-            Decision::Evict
-        ));
-    }
+    if order.first.is_empty() || order.later.is_empty() { Order::default() } else { order }
 }

@@ -111,3 +111,40 @@ pub(crate) fn may_have_evicted(state: &State, name: &str) -> bool {
     let changes = &state.notes.changes;
     changes.drained.contains(name) || changes.replaces_nodes || may_have_edited(state, name)
 }
+
+/// Returns whether the pod that has preempted one of a workload can be the replacement of an evicted pod, or come from a change
+/// of the run. The scheduler does not name it, but it has a higher priority, and no node yet.
+pub(crate) fn may_have_preempted(state: &State, index: WorkloadId) -> bool {
+    let changes = &state.notes.changes;
+    let victim = state.pods.workloads[index].priority;
+    let mut waiting =
+        state.pods.workloads.iter().filter(|(_, one)| one.without_node > 0 && one.priority > victim);
+    changes.replaces_nodes
+        || changes.edits_objects
+        || waiting.any(|(name, one)| !one.taken.is_empty() || parts(name).0 == api::SYSTEM)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::applications::watch::tests::{drain, state_with, web};
+
+    #[test]
+    fn a_preemption_is_the_runs_only_if_an_evicted_pod_can_have_caused_it() {
+        for (pods, is_drained, victim_priority, is_ours) in [
+            ("a@w1 b:pending", true, -1, true),
+            ("a@w1 b:pending", true, 0, false),
+            ("a@w1 b:pending", false, -1, false),
+            ("a@w1 b@w2:starting", true, -1, false),
+        ] {
+            let mut state = state_with(pods);
+            web(&mut state, 2);
+            if is_drained {
+                drain(&mut state, "w1");
+            }
+            let victim = state.pods.add_name("shop/Deployment/batch");
+            state.pods.workloads[victim].priority = victim_priority;
+            assert_eq!(may_have_preempted(&state, victim), is_ours, "{pods} {is_drained} {victim_priority}");
+        }
+    }
+}

@@ -9,6 +9,7 @@ use super::{Health, judge};
 use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::Obstacle;
 use crate::applications::wait::{Readiness, stale_cache, wait_until_ready};
+use crate::applications::watch::pod_cache::Pod;
 use crate::finding::NOT_RECOVERED;
 use crate::host::pod_log;
 
@@ -66,9 +67,47 @@ pub(crate) fn held_on(
     only: Option<WorkloadId>,
     now: Duration,
 ) -> Option<Obstacle> {
-    let is_held =
-        |index: WorkloadId| only.is_none_or(|only| only == index) && !crashes_on(state, index, node, now);
+    // The clients of a workload that needs this node recover only after its drain.
+    let needs_node = only.is_none() && state.outages.need_node(&state.pods, node);
+    let is_held = |index: WorkloadId| {
+        let only_waits = needs_node && !state.pods.workloads[index].history.has_crashed();
+        only.is_none_or(|only| only == index) && !crashes_on(state, index, node, now) && !only_waits
+    };
     suspect(state, is_held, now)
+}
+
+/// Waits before a node is disrupted, until the suspect workloads that still work on it have stayed up. No drain evicts the pod of
+/// a DaemonSet, so nothing else protects it.
+pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait<'_>) -> Result<()> {
+    let has_crashes = watch.state().notes.history.values().any(|history| !history.crashes.is_empty());
+    if !has_crashes || watch.settings.only_warns_at(node) {
+        return Ok(());
+    }
+
+    watch.await_first_list().await;
+    let obstacle = || {
+        let (state, now) = (watch.state(), watch.now());
+        let is_good = |pod: &&Pod| {
+            pod.ready_since.is_some() && (pod.exit.is_none() || pod.is_steady(LONGEST_HOLD, now))
+        };
+        let is_held = |index| {
+            state.pods.on(node).filter(is_good).any(|pod| pod.workload == index)
+                && !crashes_on(&state, index, node, now)
+        };
+        // The step may be what brings the API back.
+        suspect(&state, is_held, now).filter(|_| state.status.is_current())
+    };
+    if obstacle().is_none() {
+        return Ok(());
+    }
+
+    let check = || async {
+        refuse_crashes_beside(watch, node).await?;
+        Ok(obstacle().map_or(Readiness::Ready, Readiness::Blocked))
+    };
+    wait_until_ready(watch, node, waiting, check).await?;
+    waiting(Reason::default());
+    Ok(())
 }
 
 fn worst_crash(state: &State, index: WorkloadId, now: Duration) -> Option<(&str, &Crashes)> {
@@ -82,7 +121,7 @@ fn restarts_on(state: &State, index: WorkloadId, is_changed: bool) -> String {
     let mut restarts = 0;
     let mut nodes = BTreeSet::new();
     for crashes in known.values().filter(|crashes| crashes.on_changed_node == is_changed) {
-        restarts += crashes.count;
+        restarts += crashes.restarts.max(crashes.count);
         nodes.insert(crashes.node.as_str());
     }
     for pod in state.pods.of(index).filter(|pod| !known.contains_key(&*pod.name)) {
@@ -96,9 +135,32 @@ fn restarts_on(state: &State, index: WorkloadId, is_changed: bool) -> String {
     format!("{} on {kind} nodes ({})", count(restarts, "restart"), plan::names(&Vec::from_iter(nodes)))
 }
 
+fn follows_upgrade(state: &State, crashes: &Crashes) -> bool {
+    !crashes.on_changed_node && state.notes.changes.has_new_server
+}
+
+/// Blames a node only if it has been changed, and the same workload works on another one.
+fn culprit(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> Culprit {
+    let known = &state.pods.workloads[index].history.crashes;
+    let works_elsewhere = state.pods.of(index).any(|pod| {
+        let is_stable =
+            pod.is_steady(hold(crashes), now) && known.get(&*pod.name).is_none_or(|own| own.count == 0);
+        is_stable && state.pods.node_of(pod) != Some(&crashes.node)
+    });
+
+    let workload = Culprit::workload(state.pods.name(index));
+    if follows_upgrade(state, crashes) {
+        workload.everywhere().lasting()
+    } else if crashes.on_changed_node && works_elsewhere {
+        Culprit::node(&crashes.node).lasting()
+    } else {
+        workload
+    }
+}
+
 fn crash_finding(state: &State, index: WorkloadId, crashes: &Crashes) -> Finding {
     let name = state.pods.name(index);
-    let when = if crashes.on_changed_node { "" } else { " since the API server upgrade" };
+    let when = if follows_upgrade(state, crashes) { " since the API server upgrade" } else { "" };
     let comparison = format!("{}, {}", restarts_on(state, index, true), restarts_on(state, index, false));
     NOT_RECOVERED.at(name, format!("{} keeps crashing{when}: {comparison}; {}", title(name), crashes.exit))
 }
@@ -168,9 +230,10 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
         let nodes = state.pods.workloads[index].history.crashes.values().map(|one| one.node.clone());
         unresolved.nodes.insert(name.clone(), nodes.collect());
         findings.push(crash_finding(&state, index, crashes));
-        first.get_or_insert((name, pod.to_string(), crashes.clone()));
+        let culprit = culprit(&state, index, crashes, watch.now());
+        first.get_or_insert((name, pod.to_string(), crashes.clone(), culprit));
     }
-    let (name, pod, crashes) = first?;
+    let (name, pod, crashes, culprit) = first?;
     let (namespace, ..) = parts(&name);
 
     let write = || RECORD.write(&watch.kube, &unresolved);
@@ -178,19 +241,14 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
         warn_in_step(format!("could not record this regression for later runs: {}", failure.message));
     }
 
-    let culprit = if crashes.on_changed_node {
-        Culprit::node(&crashes.node)
-    } else {
-        Culprit::workload(&name).everywhere()
-    };
     let log = last_lines(watch, namespace, &pod, &crashes).await;
     let failure = Failure::last(format!("{}{}", findings[0].text, and_more(findings.len())))
         .with_output(log)
         .with_hint(format!(
             "check `kubectl -n {namespace} logs {pod} --previous`, and fix the cause before you resume"
         ));
-    let is_regression = !crashes.on_changed_node;
-    Some(Failure { findings, pauses: true, is_regression, ..failure }.blaming(culprit.lasting()))
+    let is_regression = culprit.is_everywhere;
+    Some(Failure { findings, pauses: true, is_regression, ..failure }.blaming(culprit))
 }
 
 async fn last_lines(watch: &Watch, namespace: &str, pod: &str, crashes: &Crashes) -> String {

@@ -111,10 +111,10 @@ fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
         return Stability::Repeating;
     }
 
-    // In a large cluster, some pod on an unchanged node is always restarting. But restarts in an API outage must end with it.
-    let has_restarted = workload.history.unrelated == Some(Cause::ApiOutage);
+    // In a large cluster, some pod on an unchanged node is always restarting. But restarts in an outage must end with it.
+    let has_restarted = matches!(workload.history.unrelated, Some(Cause::ApiOutage | Cause::WorkloadOutage));
     let suspects =
-        open.iter().filter(|(_, crashes)| crashes.on_changed_node || crashes.count > 1 || has_restarted);
+        open.iter().filter(|(_, one)| one.on_changed_node || one.in_outage || one.count > 1 || has_restarted);
     if suspects.count() > flapping { Stability::Unproven } else { Stability::Stable }
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn open_crashes(state: &State, index: WorkloadId, now: Duration) -> V
     let history = &state.pods.workloads[index].history;
     let mut open = Vec::new();
     for (name, crashes) in &history.crashes {
-        let may_be_ours = crashes.on_changed_node || state.notes.changes.has_new_server;
+        let may_be_ours = crashes.on_changed_node || crashes.in_outage || state.notes.changes.has_new_server;
         if !may_be_ours || state.notes.left_out_nodes.contains(&crashes.node) {
             continue;
         }

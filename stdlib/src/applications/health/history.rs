@@ -4,8 +4,8 @@ use engine::plan::service;
 use engine::workload_history::{Cause, Crashes, History};
 use serde::Serialize;
 
-use super::attribution::{is_unrelated, may_have_edited, may_have_evicted, unrelated};
-use super::evidence::{SHORTEST_HOLD, open_crashes};
+use super::attribution::{is_unrelated, may_have_edited, may_have_evicted, may_have_preempted, unrelated};
+use super::evidence::{LONGEST_HOLD, SHORTEST_HOLD, open_crashes};
 use crate::api::Exit;
 use crate::api::lease::{CRASHING, Content, Record};
 use crate::applications::prelude::*;
@@ -97,7 +97,8 @@ impl Recorder {
         let stays =
             state.pods.workloads[pod.workload].role == Role::Stays || !self.planned_drains.contains(node);
         let is_restarted = exit.is_reboot || changes.is_undoing || (stays && changes.changing.contains(node));
-        if !is_new || is_restarted || is_unrelated(state, pod, now) {
+        if !is_new || is_restarted || (history.completes && exit.is_success) || is_unrelated(state, pod, now)
+        {
             return false;
         }
         if lock(&self.outage).explains(exit, now) {
@@ -105,6 +106,14 @@ impl Recorder {
             // After a short life, this can also be a crash loop. The exit does not count, but the pod must stay up.
             if (1..=SHORTEST_HOLD.as_secs()).contains(&exit.uptime) {
                 note_exit(history, pod, exit, node);
+            }
+            return false;
+        }
+        if state.outages.around(pod.workload, now).next().is_some() {
+            history.unrelated.take_if(|cause| *cause == Cause::ApiOutage);
+            history.unrelated.get_or_insert(Cause::WorkloadOutage);
+            if exit.uptime <= LONGEST_HOLD.as_secs() {
+                note_exit(history, pod, exit, node).in_outage = true;
             }
             return false;
         }
@@ -135,13 +144,19 @@ impl Recorder {
                 }
                 Incident::NewRevision => add_rollout(state, &mut history, &pod, now),
                 Incident::Proven => history.rollout = None,
-                Incident::Evicted { is_preempted } => {
-                    // The pods of a drained node can preempt others.
-                    let follows_drain = is_preempted && !state.notes.nodes.is_empty();
+                Incident::Restart => {}
+                Incident::Evicted { is_preempted: true } => {
+                    history.evicted += u32::from(!may_have_preempted(state, index))
+                }
+                Incident::Evicted { is_preempted: false } => {
                     let is_ours =
                         state.is_on_touched_node(&pod) || may_have_evicted(state, state.pods.name(index));
-                    history.evicted += u32::from(!follows_drain && !is_ours);
+                    history.evicted += u32::from(!is_ours);
                 }
+            }
+            if let (Some(crashes), Some(exit)) = (history.crashes.get_mut(&*pod.name), &pod.exit) {
+                let earlier = if is_moved(state, &pod) { 0 } else { pod.earlier_restarts };
+                crashes.restarts = crashes.restarts.max(exit.restarts().saturating_sub(earlier));
             }
             self.set_history(state, index, history);
         }
@@ -149,6 +164,7 @@ impl Recorder {
 
     /// Notes why a workload whose pods have changed lacks some, for the summary.
     pub(crate) fn note_cause(&self, state: &mut State, index: WorkloadId) {
+        follow_outage(state, index, false, self.watch.now());
         let workload = &state.pods.workloads[index];
         let mut history = workload.history.clone();
         if workload.ready < workload.living {
@@ -170,6 +186,7 @@ impl Recorder {
                 History { flapping: BTreeSet::new(), ..state.pods.workloads[index].history.clone() };
             for pod in state.pods.of(index).filter(|_| is_followed(state, index)) {
                 let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { continue };
+                history.completes |= exit.is_success && !exit.is_reboot;
                 if !is_flapping(exit, wall) || history.crashes.contains_key(&*pod.name) {
                     continue;
                 }
@@ -187,6 +204,11 @@ impl Recorder {
     /// Notes the rollouts and crashes that happened while kup was not running.
     pub(crate) fn catch_up(&self, state: &mut State) {
         let now = self.watch.now();
+        let taken = state.notes.nodes.values().flat_map(|note| note.takes.keys());
+        for index in Vec::from_iter(taken.filter_map(|name| state.pods.id_of(name))) {
+            follow_outage(state, index, true, now);
+        }
+
         for index in state.pods.ids() {
             let name = state.pods.name(index);
             let mut history = state.pods.workloads[index].history.clone();
@@ -238,6 +260,22 @@ impl Recorder {
         let mut exits = state.pods.ids().flat_map(|index| state.pods.of(index)).flat_map(|pod| &pod.exit);
         exits.any(|exit| is_flapping(exit, self.watch.wall()))
     }
+}
+
+/// Notes whether the run has taken a workload down. Any pod of a StatefulSet or an operator can be the only one that accepts
+/// writes. `was_taken` says that an earlier process has evicted its pods.
+fn follow_outage(state: &mut State, index: WorkloadId, was_taken: bool, now: Duration) {
+    let workload = &state.pods.workloads[index];
+    let had = if workload.role == Role::Moves { state.count(index).ready } else { 0 };
+    let needed = if has_equal_pods(parts(state.pods.name(index)).1) { had.min(1) } else { had };
+    let is_taken = was_taken || !workload.taken.is_empty();
+    let is_down = workload.ready < needed && (is_taken || workload.living + workload.ending > 0);
+
+    // A playbook can also restart a node without a drain.
+    let is_restarted =
+        |pod: &Pod| state.pods.node_of(pod).is_some_and(|node| state.notes.changes.changing.contains(node));
+    let is_taken = is_down && (is_taken || state.pods.unready(index).any(is_restarted));
+    state.outages.note(index, is_down, is_taken, now);
 }
 
 /// Returns whether a pod came to its node after the change, so that it cannot have restarted with the node.

@@ -17,6 +17,7 @@ use self::reservation::{blocking_workload, note_pods};
 use super::gates::{Gates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::load_balancers::LoadBalancers;
+use super::placement::release_pinned_pods;
 use super::prelude::*;
 use super::wait::obstacle::Obstacle;
 use super::wait::{Readiness, stale_cache};
@@ -58,6 +59,9 @@ impl PreCordon {
             self.watch.state().workloads_on(node, self.watch.now()).map(|(index, _)| index).collect();
         self.watch.read_budgets().await?;
         self.watch.read_controllers(&workloads, Moment::Check).await?;
+        if self.watch.read_wait(node, |wait| wait.shown.is_none()) {
+            release_pinned_pods(&self.watch, node).await?;
+        }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.watch.state(), node) {
             return Ok(Readiness::Blocked(obstacle));
         }

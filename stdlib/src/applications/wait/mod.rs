@@ -105,7 +105,8 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
         return Ok(reason);
     }
 
-    let stalled = now.saturating_sub(obstacle.since.max(watch.start_of_wait(node)));
+    let (outage_end, awaits_other) = outages_around(&watch.state(), &obstacle.place, now);
+    let stalled = now.saturating_sub(obstacle.since.max(outage_end).max(watch.start_of_wait(node)));
     let mut limit = time_limit(watch, node, &obstacle);
 
     let mut reason = obstacle.reason.clone();
@@ -149,7 +150,7 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
     // A lasting problem of one pod is no reason to give up if the workload can recover anyway.
     let mut reason = reason.blaming(culprit_of(&obstacle.place));
     if reason.is_lasting()
-        && can_recover_anyway(watch, node, &obstacle).await
+        && (awaits_other || can_recover_anyway(watch, node, &obstacle).await)
         && let Some(culprit) = &mut reason.culprit
     {
         culprit.waiting_helps = true;
@@ -181,6 +182,15 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
         wait.shown = Some((reason.clone(), now));
     }
     Ok(reason)
+}
+
+/// Returns when the run's last outage has ended, if the pods of a workload exit, and whether they may still be waiting for it.
+fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) {
+    let exits = |index: &WorkloadId| state.pods.of(*index).any(|pod| pod.exit.is_some());
+    let Some(index) = state.pods.id_of(name).filter(exits) else { return (Duration::ZERO, false) };
+    // Two broken workloads do not excuse each other.
+    let is_on_its_way = |other: WorkloadId| state.pods.workloads[other].failing == 0;
+    (state.outages.last_end(index).unwrap_or_default(), state.outages.around(index, now).any(is_on_its_way))
 }
 
 /// Returns how long an obstacle may make no progress.

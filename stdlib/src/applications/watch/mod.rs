@@ -1,6 +1,7 @@
 //! The view of the cluster that all drains and waits of a run share: a cache of all pods, and what the journal has recorded about
 //! each drained node.
 
+mod outages;
 pub(super) mod pod_cache;
 pub(super) mod reads;
 pub(super) mod state;

@@ -26,12 +26,17 @@ pub(crate) const HEAD_START: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A new revision works if one of its pods has been Ready for this long. After that, its trouble can be the run's.
 const PROVEN: Duration = Duration::from_secs(2 * 60);
 
+/// How long after an in-place resize the kubelet may restart the container.
+const RESIZE_TIME: Duration = Duration::from_secs(5 * 60);
+
 /// A change of a pod that can matter for its workload's history.
 pub(crate) enum Incident {
     /// A container has exited after its pod was steady.
     Exit,
     /// The same, only a moment after the pod became Ready.
     EarlyExit,
+    /// Any other exit or restart.
+    Restart,
     /// It is the first pod of its revision.
     NewRevision,
     /// It has shown that its revision works.
@@ -126,6 +131,12 @@ pub(crate) struct Pod {
     /// Its place in [`Workload::revisions`].
     pub(crate) revision: Option<usize>,
     pub(crate) exit: Option<Box<Exit>>,
+    /// How often it had restarted when this process first saw it.
+    pub(crate) earlier_restarts: u32,
+    /// Its resources, if an in-place resize restarts a container.
+    resources: Option<Box<str>>,
+    /// When they were changed, until the next exit.
+    resized_at: Option<Duration>,
     /// Whether it was steady after its last exit, but is not Ready now.
     was_steady: bool,
 }
@@ -195,8 +206,10 @@ pub(crate) struct Workload {
     pub(crate) budgets: Vec<String>,
     /// How many pods this budget lets be missing, unless an operator manages it.
     pub(crate) spare: Option<u32>,
-    /// Whether its pods have a negative priority, so that the scheduler gives their room to others.
-    gives_way: bool,
+    /// The priority of its pods. With a negative one, the scheduler gives their room to others.
+    pub(crate) priority: i32,
+    /// Whether its pods have a PVC.
+    pub(crate) has_claim: bool,
     /// The labels that its nodes must have.
     pub(crate) node_selector: BTreeMap<String, String>,
     /// Whether its pods must be near other pods.
@@ -267,7 +280,7 @@ impl Workload {
 
     /// Returns how many of its pods have given way to others, and find no node. kup does not wait for them.
     pub(crate) fn displaced(&self) -> u32 {
-        if self.gives_way { self.unschedulable } else { 0 }
+        if self.priority < 0 { self.unschedulable } else { 0 }
     }
 
     /// Returns how many pods its controller wants, if kup knows this.
@@ -517,6 +530,9 @@ impl PodCache {
             _ => revision_of(object).map(|name| self.workloads[workload].revisions.insert_full(name).0),
         };
 
+        let resources = spec.restarting_resources();
+        let resized_at =
+            old.and_then(|old| if old.resources == resources { old.resized_at } else { Some(now) });
         let is_failing = ready_since.is_none() && !is_ending && status.shows_failure();
         let has_version = ready_since.is_none() && !is_ending && !metadata.resource_version.is_empty();
         let pod = Pod {
@@ -532,15 +548,24 @@ impl PodCache {
             is_replaced: metadata.annotations.replaced.is_some(),
             cannot_start: is_failing && status.cannot_start(),
             revision,
+            earlier_restarts: old
+                .map_or(exit.as_ref().map_or(0, |exit| exit.restarts()), |old| old.earlier_restarts),
             exit,
+            resources,
+            resized_at: resized_at.filter(|_| !has_exited),
             was_steady: was_steady && !has_exited && ready_since.is_none(),
         };
 
         // A pod that never becomes Ready is simply missing.
-        if has_exited && was_steady {
-            self.incidents.push((Incident::Exit, pod.clone()));
-        } else if has_exited && old.is_some_and(|old| old.ready_since.is_some()) {
-            self.incidents.push((Incident::EarlyExit, pod.clone()));
+        if has_exited && resized_at.is_none_or(|at| now > at + RESIZE_TIME) {
+            let incident = match (was_steady, old.and_then(|old| old.ready_since)) {
+                (true, _) => Incident::Exit,
+                (false, Some(_)) => Incident::EarlyExit,
+                (false, None) => Incident::Restart,
+            };
+            self.incidents.push((incident, pod.clone()));
+        } else if old.is_some_and(|old| old.exit != pod.exit) {
+            self.incidents.push((Incident::Restart, pod.clone()));
         }
         if revision == Some(known_revisions) {
             self.incidents.push((Incident::NewRevision, pod.clone()));
@@ -662,7 +687,8 @@ impl PodCache {
         if workload.api_version.is_empty() {
             workload.role = role;
             workload.needs_neighbours = spec.needs_neighbours();
-            workload.gives_way = spec.priority.is_some_and(|priority| priority < 0);
+            workload.priority = spec.priority.unwrap_or(0);
+            workload.has_claim = spec.volumes.contains("persistentVolumeClaim");
             workload.node_selector = spec.node_selector.parse().unwrap_or_default();
             workload.api_version = found.api_version.to_string();
             workload.labels = labels;

@@ -7,6 +7,7 @@ use engine::applications::{Count, Notes};
 use engine::problem::culprit::LastingProblem;
 use rustc_hash::FxHashMap;
 
+use super::outages::Outages;
 use super::pod_cache::{Pod, PodCache, Role, WorkloadId, is_steady};
 use crate::api::LiveNode;
 use crate::applications::rules::{Missing, OwnPods};
@@ -73,6 +74,7 @@ pub(crate) enum Overlap {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) pods: PodCache,
+    pub(crate) outages: Outages,
     pub(crate) status: CacheStatus,
     /// Whether this process has listed the pods.
     pub(crate) has_listed: bool,

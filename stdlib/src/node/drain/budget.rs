@@ -8,8 +8,8 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
-use crate::applications::eviction::placement::cordoned_for;
 use crate::applications::lacks_surge;
+use crate::applications::placement::cordoned_for;
 use crate::applications::rules::{Pdb, PdbVerdict};
 use crate::health;
 use crate::health::lost::Absence;

@@ -14,8 +14,8 @@ use crate::applications::wait::failed_create::failed_create_beside;
 use crate::applications::{Drains, Watch};
 use crate::verb::*;
 
-/// Why a pod stays that [`postpone`] has returned.
-const POSTPONED: &str = "pods that are covered by a PDB are evicted first";
+/// The end of the reason for a pod that [`postpone`] has returned.
+const POSTPONED: &str = "are evicted first";
 
 /// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
 pub(super) async fn evict_due(
@@ -71,9 +71,8 @@ pub(super) async fn evict_due(
     Ok(())
 }
 
-/// Returns the UIDs of the pods that stay until a disruption budget has released other ones. If it never does, the drain has
-/// stopped no other application. The pods of the budget move to the front, so that the drain reports them, and those of
-/// injectors to the end.
+/// Returns the UIDs of the pods that stay until other ones have left. Those move to the front, so that the drain reports them, and
+/// the pods of injectors to the end.
 async fn postpone(
     cx: &Context,
     work: &mut DrainState,
@@ -95,14 +94,14 @@ async fn postpone(
     });
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
         // The pods that go first decide whether the timeout of the drain runs.
-        victim.why = Reason::from(POSTPONED).awaiting(Awaited::Applications);
+        victim.why = Reason::from(format!("{} {POSTPONED}", order.who)).awaiting(Awaited::Applications);
     }
     Ok(order.later)
 }
 
 /// Returns whether a pod only waits for the pods that go first.
 pub(super) fn is_postponed(victim: &PodToEvict) -> bool {
-    victim.why.parts() == [POSTPONED]
+    matches!(victim.why.parts()[..], [why] if why.ends_with(POSTPONED))
 }
 
 /// Decides whether a drain evicts a pod now, and starts its surge pod. `kept` are the UIDs of the pods that it can evict next. A run

@@ -59,6 +59,36 @@ pub(crate) async fn pinned_workloads(watch: &Watch, cx: &Context, node: &str) ->
     Ok(workloads)
 }
 
+/// Gives up the only ready pod of each workload whose other pods are unschedulable, if no other node may run them. A single node
+/// has such workloads with the defaults of many charts.
+pub(crate) async fn release_pinned_pods(watch: &Watch, node: &str) -> Result<()> {
+    let mut last_pods = Vec::new();
+    {
+        let (state, now) = (watch.state(), watch.now());
+        for (index, own) in state.workloads_on(node, now) {
+            let (workload, counts) = (&state.pods.workloads[index], counts(&state, index, now));
+            let are_others_pending =
+                workload.unschedulable > 0 && workload.unschedulable + 1 == workload.living;
+            if own.ready == 1 && counts.need == 1 && counts.keeps_last_pod() && are_others_pending {
+                last_pods.push(state.pods.name(index).to_string());
+            }
+        }
+    }
+
+    let (nodes, pods) = read_placement(watch, node, &last_pods).await?;
+    for (name, spec) in pods {
+        let may_run = |other: &Node| {
+            api::name(&other.metadata) != node && is_tolerated(other, &spec) && is_selected(other, &spec)
+        };
+        let mut state = watch.state();
+        if let Some(index) = state.pods.id_of(&name).filter(|_| !nodes.iter().any(may_run)) {
+            let count = Count { may_stop: true, ..state.count(index) };
+            watch.record_counts(&mut state, node, BTreeMap::from([(name, count)]));
+        }
+    }
+    Ok(())
+}
+
 /// Reads all nodes, and the pods that some workloads have on one of them, each with its workload.
 async fn read_placement(watch: &Watch, node: &str, workloads: &[String]) -> Result<(Vec<Node>, Placed)> {
     if workloads.is_empty() {
