@@ -169,8 +169,8 @@ pub(crate) struct Pdb {
     pub(crate) remaining: i32,
     /// Its `desiredHealthy`.
     pub(crate) required: i32,
-    /// Whether an operator manages it.
-    pub(crate) is_managed: bool,
+    /// Whether the operator table says that it is lifted during a drain. An owner alone does not mean this.
+    pub(crate) is_lifted: bool,
 }
 
 /// Whether a PDB will ever allow an eviction.
@@ -184,7 +184,7 @@ pub(crate) enum PdbVerdict {
 
 impl Pdb {
     pub(crate) fn verdict(self) -> PdbVerdict {
-        match (self.remaining >= self.required, self.is_managed) {
+        match (self.remaining >= self.required, self.is_lifted) {
             (true, _) => PdbVerdict::Eventually,
             (false, true) => PdbVerdict::IfLifted,
             (false, false) => PdbVerdict::Never,
@@ -408,13 +408,13 @@ mod tests {
 
     #[test]
     fn a_pdb_that_needs_the_evicted_pod_depends_on_its_operator() {
-        for (remaining, is_managed, expected) in [
+        for (remaining, is_lifted, expected) in [
             (2, false, PdbVerdict::Eventually),
             (2, true, PdbVerdict::Eventually),
             (1, true, PdbVerdict::IfLifted),
             (1, false, PdbVerdict::Never),
         ] {
-            assert_eq!(Pdb { remaining, required: 2, is_managed }.verdict(), expected);
+            assert_eq!(Pdb { remaining, required: 2, is_lifted }.verdict(), expected);
         }
     }
 

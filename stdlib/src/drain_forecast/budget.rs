@@ -114,7 +114,7 @@ impl BudgetState {
     }
 
     /// Calculates its numbers as the disruption controller does, after all pods have been added. `is_alone` means that none
-    /// of its applications has a second pod. `webhooks` are the names of all webhooks, if kup may read them.
+    /// of its applications has pods on two nodes. `webhooks` are the names of all webhooks, if kup may read them.
     pub(super) fn conclude(&mut self, is_alone: bool, webhooks: Option<&[String]>) {
         let has_webhook = |operator: &Operator| {
             operator.webhook.is_empty()
@@ -174,6 +174,22 @@ impl BudgetState {
         self.owner.is_some()
     }
 
+    /// Returns whether the operator table has its operator.
+    pub(super) fn is_listed(&self) -> bool {
+        self.manager.is_some()
+    }
+
+    /// Returns whether kup may propose to delete its pods. An operator that could move them should do so.
+    pub(super) fn may_be_bypassed(&self) -> bool {
+        self.operator.is_none() && self.manager.is_none_or(|manager| !manager.alone.is_empty())
+    }
+
+    /// Proposes to bypass some PDBs, if this one has an owner.
+    pub(super) fn bypass_advice(&self, names: &[String]) -> Option<Advice> {
+        let other = self.manager.map_or("", |manager| &manager.alone);
+        Some(budgets::only_bypass(names, self.owner.as_ref()?, other))
+    }
+
     /// Returns how many pods it selects, and how many of them must stay healthy.
     pub(super) fn size(&self) -> (i32, i32) {
         (self.pods, self.needed)
@@ -181,7 +197,7 @@ impl BudgetState {
 
     /// Decides whether it ever allows an eviction after which at best `remaining` pods are Ready.
     pub(super) fn verdict(&self, remaining: i32) -> PdbVerdict {
-        Pdb { remaining, required: self.needed, is_managed: self.is_managed() }.verdict()
+        Pdb { remaining, required: self.needed, is_lifted: self.operator.is_some() }.verdict()
     }
 
     /// Returns how many of its pods can be Ready at the same time.
@@ -211,7 +227,7 @@ impl BudgetState {
         let (has, why) = match (&self.never, waiting, &self.sick) {
             (Some(why), ..) => {
                 let lacks = self.manager.map(|manager| match manager.webhook.as_str() {
-                    "" => format!(", and {} has no other instance", manager.name),
+                    "" => format!(", and {} has no instance on another node", manager.name),
                     webhook => format!(", and the webhook `{webhook}` of {} is not installed", manager.name),
                 });
                 return format!("PDB {self} {why}{}", lacks.unwrap_or_default());

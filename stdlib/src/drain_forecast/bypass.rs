@@ -60,8 +60,8 @@ impl Cluster {
         all
     }
 
-    /// Returns the value of `bypass_pdbs` that also covers the blocking PDBs that never allow an eviction. A PDB with an unhealthy
-    /// pod is left out, because one more deletion can break a quorum. An operator's PDB has its own advice.
+    /// Returns the value of `bypass_pdbs` that also covers the PDBs that never allow an eviction, or whose pods find no node. A
+    /// PDB with an unhealthy pod is left out, because one more deletion can break a quorum.
     pub(super) fn bypass_proposal(&self, seen: &Seen) -> Vec<String> {
         let mut drains = seen.turns.iter().filter_map(|turn| turn.drain.as_ref());
         if drains.any(|drain| drain.bypass_pdbs.is_none()) {
@@ -72,8 +72,10 @@ impl Cluster {
         for blocked in &seen.blocked {
             let [id] = blocked.budgets[..] else { continue };
             let budget = &self.budgets[id];
-            let is_healthy = budget.healthy >= budget.expected && blocked.webhook.is_none();
-            if budget.never.is_some() && is_healthy && !budget.is_managed() {
+            // Nothing else helps with the PDB of an operator whose second pod never finds a node.
+            let pending = if budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
+            let is_healthy = budget.healthy + pending >= budget.expected && blocked.webhook.is_none();
+            if (budget.never.is_some() || blocked.lacks_room) && is_healthy && budget.may_be_bypassed() {
                 all.insert(id);
             }
         }

@@ -76,12 +76,14 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         }
         forecast.verdict = DrainVerdict::Blocked;
         forecast.ms = 0;
+        let of_owner = pods.budgets.first().and_then(|id| cluster.budgets[*id].bypass_advice(&bypassed));
         let mut cause = trial.cause(pods, forecast.leaves);
-        if let [budget] = &cause.budgets[..]
-            && bypassed.contains(budget)
-            && cause.fix.commands().next().is_some()
-        {
-            cause.fix = or_bypass(&cause.fix, &bypassed);
+        if matches!(&cause.budgets[..], [budget] if bypassed.contains(budget)) {
+            if cause.fix.commands().next().is_some() {
+                cause.fix = or_bypass(&cause.fix, &bypassed);
+            } else if let Some(advice) = of_owner.filter(|_| !forecast.leaves) {
+                cause.fix = advice;
+            }
         }
         forecast.causes.push(cause);
     }

@@ -376,8 +376,15 @@ impl Cluster {
             app.need = app.ready;
         }
 
+        let mut first_nodes = HashMap::new();
+        let mut spread = BTreeSet::new();
+        for pod in self.pods.iter().filter(|pod| pod.node.is_some()) {
+            if *first_nodes.entry(pod.app).or_insert(pod.node) != pod.node {
+                spread.insert(pod.app);
+            }
+        }
         for budget in &mut self.budgets {
-            let is_alone = budget.apps.iter().all(|app| self.apps[*app].pods < 2);
+            let is_alone = budget.apps.is_disjoint(&spread);
             budget.conclude(is_alone, self.webhook_names.as_deref());
         }
 
@@ -400,6 +407,12 @@ impl Cluster {
             app.is_awaited = waits && !app.is_ignored && !app.controller.is_ignored;
             // A rollout has more pods than it needs.
             app.need = app.ready.min(app.size());
+        }
+
+        // A run does not wait for a second pod that fits on no other node.
+        for pod in self.pods.iter().filter(|pod| pod.is_healthy() && self.placement.is_pinned(&pod.demand)) {
+            let app = &mut self.apps[pod.app];
+            app.may_stop |= app.has_last_pod() && app.broken == 0 && app.pods > 1;
         }
     }
 
@@ -516,11 +529,11 @@ impl Cluster {
     }
 
     /// Returns how many pods the budget of a pod can spare. `None` if it has no budget, or if it may have to wait for other pods:
-    /// because an operator manages its budget, or because it must be near them.
+    /// because an operator may lift its budget, or because it must be near them.
     pub(super) fn spare(&self, pod: &PodState) -> Option<u32> {
         let spare = self.budgets_of(pod).map(BudgetState::spare).min()?;
         let follows_others =
-            pod.demand.needs_neighbours() || self.budgets_of(pod).any(BudgetState::is_managed);
+            pod.demand.needs_neighbours() || self.budgets_of(pod).any(BudgetState::is_listed);
         (!follows_others && !self.apps[pod.app].is_bypassed).then_some(spare)
     }
 

@@ -163,6 +163,8 @@ pub struct PlanForecast {
     pub given_up: Vec<String>,
     /// Why the forecast does not consider some objects, or why there is none.
     pub unknown: Vec<String>,
+    /// Why there is no forecast, unless kup only lacks a permission.
+    pub failure: Option<String>,
     /// What each gate finds, such as `RabbitMQ: 1 object, on w1, w2`.
     pub gates: Vec<String>,
     /// Whether a Service has the type LoadBalancer.
@@ -332,7 +334,10 @@ pub async fn of_plan(
     };
     let (mut cluster, mut unknown, losses) = match retried(ports, read).await {
         Ok(read) => read,
-        Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
+        Err(Failure { message, .. }) => {
+            let failure = (ports.kube.is_some() && !message.contains("forbidden")).then(|| message.clone());
+            return PlanForecast { unknown: vec![message], failure, ..PlanForecast::default() };
+        }
     };
 
     // Some nodes do not return from their drain.

@@ -487,7 +487,7 @@ fn an_operator_lifts_its_budget_unless_there_is_only_one_instance() {
     assert_eq!(of("postgresql.cnpg.io/v1", 2).0, DrainVerdict::Slow);
     let (verdict, text, fix) = of("postgresql.cnpg.io/v1", 1);
     assert_eq!(verdict, DrainVerdict::Blocked);
-    assert_eq!(text, "PDB shop/db requires 1 of 1 pods, and CloudNativePG has no other instance");
+    assert_eq!(text, "PDB shop/db requires 1 of 1 pods, and CloudNativePG has no instance on another node");
     assert!(fix.contains("enablePDB"), "{fix}");
 }
 

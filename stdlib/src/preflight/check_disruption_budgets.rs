@@ -146,7 +146,8 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
             findings.note(format!("PDB {name} {why}; {} {}", operator.name, operator.does));
         }
         Some(operator) => {
-            let text = format!("PDB {name} of {} {why}, and there is no other instance", operator.name);
+            let text =
+                format!("PDB {name} of {} {why}, and there is no instance on another node", operator.name);
             findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
         }
         None => {
@@ -368,7 +369,7 @@ mod tests {
         let text = judge(|c| of_operator(c, "postgresql.cnpg.io/v1", "primary")).await;
         assert_eq!(
             text,
-            "no: PDB shop/db-primary of CloudNativePG requires 1 of 1 pods, and there is no other instance"
+            "no: PDB shop/db-primary of CloudNativePG requires 1 of 1 pods, and there is no instance on another node"
         );
         let text = judge(|c| {
             of_operator(c, "postgresql.cnpg.io/v1", "primary");

@@ -151,6 +151,13 @@ pub(crate) fn or_bypass(advice: &Advice, names: &[String]) -> Advice {
     Advice::with_remedies(advice, remedies)
 }
 
+/// Proposes `bypass_pdbs` for a PDB whose `owner` would undo a change. `other` is the owner's own way, or empty.
+pub(crate) fn only_bypass(names: &[String], owner: &str, other: &str) -> Advice {
+    let before = if other.is_empty() { "pass ".to_string() } else { format!("{other}, or pass ") };
+    let after = format!(" to delete the pods one at a time; {owner} would undo a change to the PDB");
+    Advice::new(&before, Remedy::set(BYPASS, names.join(",")), &after)
+}
+
 /// Returns the advice for a budget that releases none of its `expected` pods: it must spare one.
 pub(crate) fn spare_one(budget: &PodDisruptionBudget, expected: i32, is_counted: bool) -> Advice {
     let spec = lowered(&budget.spec.clone().unwrap_or_default(), (expected - 1).max(0), expected, is_counted);

@@ -9,9 +9,11 @@ use stdlib::drain_forecast::{
     is_refusal,
 };
 
+use stdlib::checks::nameless;
 use stdlib::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, is_about_budget};
 use stdlib::preflight::of_plan::{Found, is_inevitable};
 
+use super::in_place;
 use crate::options::GlobalOptions;
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
@@ -71,6 +73,15 @@ pub(super) fn certain_failures(planned: &Planned) -> Vec<Found> {
         return Vec::new();
     }
 
+    if let Some(why) = &drains.failure
+        && let Some(step) = plan.ids().find(|id| plan.step(*id).drains() && plan.step(*id).changes())
+    {
+        let finding = nameless(format!("kup cannot tell whether the drains will finish: {why}"));
+        let hint =
+            "try again, or check the PDBs yourself and add `--accept check-disruption-budgets --why \"...\"`";
+        return vec![Found { step, refuses: true, finding: finding.with_hint(hint) }];
+    }
+
     let mut open = drains.blocking_budgets.clone();
     open.retain(|budget| plan.acceptance(&NO_OTHER_NODE.at(budget, "").name()).is_none());
     let mut all = Vec::new();
@@ -98,13 +109,14 @@ fn changes_objects(step: &Step) -> bool {
 /// Gives each budget that a check refuses the advice of the forecast, which has tried it in the whole run.
 pub(crate) fn advise_on_budgets(planned: &mut Planned, options: &GlobalOptions) {
     let groups = groups(&planned.drains.drains, DrainVerdict::Blocked);
+    let without_drain = Advice::from(in_place::alternative(planned));
     for (_, failure) in &mut planned.blockers {
         let mut is_changed = false;
         for finding in &mut failure.findings {
             let advice: Vec<Advice> =
                 groups.values().filter(|group| group.is_found_by(finding)).map(Group::advice).collect();
             if !advice.is_empty() {
-                finding.hint = Advice::join(&advice);
+                finding.hint = Advice::join(advice.iter().chain([&without_drain]));
                 is_changed = true;
             }
         }
@@ -163,6 +175,7 @@ pub(super) fn stopped_applications(planned: &Planned) -> Vec<Reason> {
     } else {
         "make room for their pods on another node and keep `health=wait`, or notify their owners"
     };
+    let fix = Advice::join(&[fix.into(), in_place::alternative(planned).into()]);
     let stopped =
         forecast.applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
     let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
@@ -172,7 +185,7 @@ pub(super) fn stopped_applications(planned: &Planned) -> Vec<Reason> {
         let names: Vec<String> = apps.iter().map(|app| app.application.clone()).collect();
         if !names.is_empty() {
             let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
-            all.push(Reason::new(Topic::Outage, "drains", text).with_fix(fix));
+            all.push(Reason::new(Topic::Outage, "drains", text).with_fix(&fix));
         }
     }
     all

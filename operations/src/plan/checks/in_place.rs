@@ -23,6 +23,20 @@ pub(crate) fn is_set(plan: &Plan) -> bool {
     plan.params.get(SETTING) == Some(&Value::Bool(true))
 }
 
+/// Proposes the setting for a plan that only patches Kubernetes. Otherwise the text is empty.
+pub(super) fn alternative(planned: &Planned) -> &'static str {
+    let plan = &planned.plan;
+    let Some(Value::Version(target)) = plan.params.get("target") else { return "" };
+    let mut kubelets = planned.session.inventory.nodes.values().filter_map(|node| node.kubelet.as_ref());
+    let is_patch = kubelets.all(|kubelet| kubelet.minor() == target.minor() && kubelet <= target);
+    let needs_drain =
+        plan.is_set("container_runtime") || plan.steps.iter().any(|step| Name::Kernel.is_in(&step.ensures));
+    if is_patch && !needs_drain && plan.params.get(SETTING) == Some(&Value::Bool(false)) {
+        return "a patch needs no drain with `--set in_place=true`";
+    }
+    ""
+}
+
 /// Expects no restart of a runtime that is up to date. A plan assumes a restart after any change of the node, which would need a
 /// drain, but the step restarts only for another release. Installing one is still refused.
 pub(crate) fn keep_runtimes(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) {

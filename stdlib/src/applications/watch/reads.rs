@@ -120,7 +120,7 @@ impl Watch {
             workload.budgets = own.iter().map(|budget| api::full_name(&budget.metadata)).collect();
 
             // An operator such as Longhorn lifts its budget only after the other pods have left.
-            let is_managed = own.iter().any(|budget| budget_operators::owner_of(budget).is_some());
+            let is_managed = own.iter().any(|budget| budget_operators::of(budget).is_some());
             workload.spare = if is_managed { None } else { own.into_iter().map(spare).min() };
         }
 

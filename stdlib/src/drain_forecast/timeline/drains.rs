@@ -420,11 +420,12 @@ impl Timeline {
         counts.eviction(facts, missing)
     }
 
-    /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete.
+    /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete,
+    /// unless that needs the drained node.
     pub(super) fn is_released(&self, pod: PodId) -> bool {
         let pod = &self.cluster.pods[pod];
         let is_complete = self.counts(pod.app).steady as usize >= self.cluster.apps[pod.app].need;
-        self.cluster.allows(pod, is_complete)
+        self.cluster.allows(pod, is_complete || self.cluster.placement.is_pinned(&pod.demand))
     }
 
     /// Returns a node for a new pod that starts while the old one still runs on `node`.

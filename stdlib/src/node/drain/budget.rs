@@ -14,7 +14,9 @@ use crate::applications::rules::{Pdb, PdbVerdict};
 use crate::health;
 use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
-use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, or_bypass, spare_one};
+use crate::scheduling::budgets::{
+    allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one,
+};
 use crate::verb::*;
 use crate::workload::Workload;
 
@@ -139,7 +141,7 @@ fn at_best(budget: &PodDisruptionBudget) -> Pdb {
     Pdb {
         remaining: status.expected_pods.unwrap_or_default() - 1,
         required: status.desired_healthy.unwrap_or_default(),
-        is_managed: budget_operators::owner_of(budget).is_some(),
+        is_lifted: budget_operators::of(budget).is_some(),
     }
 }
 
@@ -155,9 +157,8 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
         Ok(1) => "it never allows its only pod to be evicted".to_string(),
         _ => format!("it allows none of its {expected} pods to be evicted"),
     });
-    // An operator would undo a change of its budget.
-    if pdb.verdict() == PdbVerdict::IfLifted {
-        return reason;
+    if let Some(operator) = budget_operators::of(budget) {
+        return reason.because(format!("{} {}", operator.name, operator.does));
     }
 
     // A second pod is the smaller change, unless it needs the volume of the first one.
@@ -176,10 +177,14 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
         return reason.advising(for_the_run(&commands(vec![remedy])));
     }
 
-    let advice = spare_one(budget, expected, true);
-    let Some(mut names) = DrainArgs::of(cx).or_log().and_then(|drain| drain.bypass_pdbs) else {
-        return reason.advising(advice);
-    };
-    names.push(api::full_name(&budget.metadata));
-    reason.advising(for_the_run(&or_bypass(&advice, &names)))
+    let mut names = DrainArgs::of(cx).or_log().and_then(|drain| drain.bypass_pdbs);
+    names.iter_mut().for_each(|names| names.push(api::full_name(&budget.metadata)));
+    match (budget_operators::owner_of(budget), names) {
+        (Some(owner), Some(names)) => reason.advising(only_bypass(&names, &owner, "")),
+        (Some(_), None) => reason,
+        (None, Some(names)) => {
+            reason.advising(for_the_run(&or_bypass(&spare_one(budget, expected, true), &names)))
+        }
+        (None, None) => reason.advising(spare_one(budget, expected, true)),
+    }
 }
