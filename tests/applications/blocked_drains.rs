@@ -27,9 +27,9 @@ fn surge_comes_before_a_weaker_budget_and_one_command_has_all_settings() {
 
     let plan = kup.run(&format!("plan {JOB}")).exits(4).says("`--set surge=true` starts a surge pod first");
     assert!(!plan.stderr.contains("minAvailable"), "{}", plan.stderr);
-    assert!(plan.stderr.contains("`--set emptydir=delete` deletes their data"), "{}", plan.stderr);
-    let next = plan.stderr.lines().find_map(|line| line.strip_prefix("next: kup plan ")).unwrap();
-    assert!(next.contains("surge=true") && next.contains("emptydir=delete"), "{next}");
+    let line = printed_command(&plan.stderr).unwrap();
+    let next = line.strip_prefix("plan ").unwrap();
+    assert!(next.contains("surge=true") && next.contains("--accept data-loss@shop/cache"), "{next}");
 
     let plan = kup.run(&format!("plan {next}")).exits(0);
     assert!(!plan.stdout.contains("will pause"), "{}", plan.stdout);

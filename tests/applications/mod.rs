@@ -7,6 +7,7 @@ mod blocked_drains;
 mod bypass;
 mod checkpoints;
 mod crashes;
+mod default_installs;
 mod failed_node_test;
 mod failed_reads;
 mod forecast;
@@ -24,6 +25,7 @@ mod network_causes;
 mod node_evidence;
 mod node_test;
 mod only_server;
+mod outages;
 mod overlap;
 mod probes;
 mod random_shapes;
@@ -80,6 +82,12 @@ fn shape(workers: usize, workloads: &[&str]) -> String {
 /// Returns a cluster whose second worker joins after the pods of a workload have started on the first one.
 fn crowded(workload: &str) -> String {
     format!("{}join = [{{ node = \"w2\", after = \"10s\" }}]\n", shape(1, &[workload]))
+}
+
+/// Returns the arguments of the command that a refused plan proposes, with a reason for its acceptances.
+fn printed_command(said: &str) -> Option<String> {
+    let line = said.lines().find(|line| line.starts_with("next: ") || line.starts_with("to accept "))?;
+    Some(line.split_once(": kup ")?.1.replace("\"...\"", "reviewed"))
 }
 
 /// A run on a simulated cluster.
