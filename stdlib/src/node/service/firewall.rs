@@ -84,7 +84,7 @@ pub(crate) async fn is_active(host: &Host) -> Result<bool> {
 
 /// Returns whether a host may still have rules.
 pub(crate) async fn may_have_rules(host: &Host) -> Result<bool> {
-    Ok(is_active(host).await? || host.exists(MARKS).await?)
+    Ok(is_active(host).await? || host.run(Command::read(["test", "-e", MARKS])).await?.ok())
 }
 
 /// Stops the unit, and fails unless its rules are gone.
