@@ -70,8 +70,8 @@ async fn two_broken_workloads_do_not_excuse_each_other_or_blame_a_node() {
         crashes_on(&trial, app, &["w1"]);
     }
     trial.expect(trial.begin().await, Outcome::Paused);
-    trial.status_has(&["keeps crashing"]);
-    trial.status_lacks("waiting will not help");
+    trial.status_has(&["needs repair: shop/Deployment/"]);
+    trial.status_lacks("needs repair: node");
 }
 
 #[tokio::test(start_paused = true)]

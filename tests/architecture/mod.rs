@@ -117,7 +117,9 @@ fn the_engine_knows_no_verb_by_name() {
         operations::library::actions().names().map(|verb| format!("\"{verb}\"")).collect();
     let mut lines = ["engine/src/", "operations/src/plan/planning.rs"].map(code).concat();
     lines.retain(|(file, _, line)| {
-        !file.ends_with("plan/old_plans.rs") && names.iter().any(|name| line.contains(name))
+        // `soak` is also the name of a setting.
+        let is_setting = line.contains("params.get(\"soak\")");
+        !file.ends_with("plan/old_plans.rs") && !is_setting && names.iter().any(|name| line.contains(name))
     });
     assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");
 }

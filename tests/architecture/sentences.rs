@@ -24,6 +24,7 @@ const DISPLAY: &[&str] = &[
     "src/report/ending.rs",
     "src/report/text.rs",
     "stdlib/src/host/cause.rs",
+    "stdlib/src/node/drain/pass.rs",
     "stdlib/src/packages/mod.rs",
 ];
 
@@ -36,6 +37,7 @@ const FOREIGN: &[&str] = &[
     "runtime/src/syntax.rs",
     "stdlib/src/addons/apply_manifest.rs",
     "stdlib/src/api/errors.rs",
+    "stdlib/src/drain_forecast/mod.rs",
     "stdlib/src/health/pod.rs",
     "stdlib/src/inventory/error.rs",
     "stdlib/src/node_test/pod.rs",

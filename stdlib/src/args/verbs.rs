@@ -338,6 +338,8 @@ pub struct KubeadmUpgradeArgs {
     /// Whether kup kills an old API server that no longer listens.
     #[serde(default = "on")]
     pub ends_old_server: bool,
+    /// The phases that the user lets kubeadm skip.
+    pub skip_phases: Option<Vec<String>>,
 }
 
 impl VerbArgs for KubeadmUpgradeArgs {

@@ -363,9 +363,9 @@ mod tests {
             check("registry.k8s.io/csi-vsphere/driver:v3.7.1", "v1.35", "refuse").await.unwrap(),
             "add-ons: vSphere CSI driver 3.7.1; note: vSphere CSI driver 3.7.1 is not in kup's data table"
         );
-        let text = check("quay.io/cilium/cilium:v1.14.4", "v1.37", "refuse").await.unwrap_err();
+        let text = check("quay.io/cephcsi/cephcsi:v3.5.1", "v1.37", "refuse").await.unwrap_err();
         assert!(
-            text.starts_with("Cilium 1.14.4 is not in kup's data table, and even 1.15 is not tested"),
+            text.starts_with("Ceph CSI 3.5.1 is not in kup's data table, and even 3.6 is not tested"),
             "{text}"
         );
     }

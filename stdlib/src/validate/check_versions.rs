@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::api::LiveNode;
 use crate::applications::Watch;
+use crate::args::KubeadmUpgradeArgs;
 use crate::kubeadm::installer;
 use crate::verb::*;
 
@@ -64,7 +65,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 /// Returns whether the run has told kubeadm to leave kube-proxy alone.
 fn skips_proxy(cx: &Context) -> bool {
     let steps = Watch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
-    let mut phases = steps.flat_map(|step| read_texts(step.args.get("skip_phases")));
+    let mut phases = steps.filter_map(|step| KubeadmUpgradeArgs::of_step(step)?.skip_phases).flatten();
     phases.any(|phase| phase == "addon" || phase == "addon/kube-proxy")
 }
 

@@ -157,7 +157,7 @@ fn the_advice_to_delete_emptydirs_earns_no_warning() {
                  workload = [{ name = \"cache\", replicas = 3, emptydir = true }]\n";
     let kup = Kup::new().with("c.toml", shape);
     let refused = kup.run(&format!("run {MINOR} --sim c.toml --yes")).exits(4);
-    assert!(proposed(&refused)[0].contains("--set emptydir=delete"), "{}", refused.stderr);
+    refused.says("--yes --accept data-loss@default/cache --why").says("`--set emptydir=delete`");
 
     let job = format!("plan {MINOR} --sim c.toml --set emptydir=delete");
     let plan = kup.run(&format!("{job} --json")).exits(0).json().remove(0);

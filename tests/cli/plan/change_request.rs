@@ -121,13 +121,11 @@ fn a_loss_of_data_is_at_the_top() {
 #[test]
 fn the_proposed_option_for_emptydirs_has_the_same_risk_as_an_accepted_finding() {
     let kup = Kup::new().with("c.toml", database("emptydir = true"));
-    let refused = kup.enter(&format!("{UP} --yes")).exits(4).stderr;
-    let proposed = refused.lines().find_map(|line| line.strip_prefix("next: kup ")).expect(&refused);
-    assert!(proposed.contains("--set emptydir=delete"), "{proposed}");
-    assert!(!refused.contains("--accept"), "{refused}");
+    let options = ["--accept data-loss@db/postgres --why", "--set emptydir=delete"];
+    kup.enter(&format!("{UP} --yes")).exits(4).says(options[0]).says(options[1]);
 
-    for line in [proposed, &format!("{UP} --accept data-loss --why caches")] {
-        has(&request(&kup, line), &["**medium**. Accepted data loss in db/postgres."]);
+    for line in [format!("{UP} {} caches", options[0]), format!("{UP} {}", options[1])] {
+        has(&request(&kup, &line), &["**medium**. Accepted data loss in db/postgres."]);
     }
 }
 

@@ -76,7 +76,7 @@ fn a_long_list_comes_on_request_and_a_no_refuses_the_run() {
     assert!(terminal.shows(&format!("{DELETE} [y/N]")).contains("default/app12"));
     terminal.types("n");
     terminal.shows("nothing was changed\nexit 4");
-    let next = "next: kup upgrade v1.37.3 --set surge=true --set emptydir=delete";
+    let next = "kup upgrade v1.37.3 --set surge=true --sim c.toml --accept data-loss@default/app01";
     assert!(terminal.scrolled().contains(next), "{}", terminal.scrolled());
 }
 

@@ -172,8 +172,8 @@ fn the_proposed_commands_of_a_blocked_run_have_its_key() {
     let (ran, _) = blocked("F14@w3", "--key prod --stay --yes");
     ran.says(" --fault F14@w3 --key prod --stay --yes --accept disk-space@w3 --why");
     let (ran, _) = blocked("F28@w1", "--key prod --yes");
-    let next = ran.stderr.lines().find(|line| line.starts_with("next: kup run ")).expect("a command");
-    assert!(next.contains("=delete ") && next.ends_with(" --fault F28@w1 --key prod"), "{next}");
+    let next = ran.stderr.lines().find(|line| line.starts_with("to accept ")).expect("a command");
+    assert!(next.contains("=delete ") && next.contains(" --fault F28@w1 --key prod --accept "), "{next}");
     let (ran, run) = blocked("F14@w3", "--key prod --yes");
     let accepts = format!("{run} --accept disk-space@w3 --why");
     ran.says(&format!("to accept disk-space@w3: kup {accepts} \"...\"\n"));

@@ -61,7 +61,7 @@ fn nonsense_in_the_advice_of_a_plan_changes_no_proposal() {
     let cases = [
         (with_budget!("kind = \"StatefulSet\""), "kubectl patch pdb app"),
         (with_budget!("kind = \"Deployment\""), "\"surge\": \"true\""),
-        (with_budget!("replicas = 2, emptydir = true"), "\"emptydir\": \"delete\""),
+        (with_budget!("replicas = 2, emptydir = true"), "data-loss@default/app"),
     ];
     for (shape, expected) in cases {
         let job = Job { shape, ..MINOR };
