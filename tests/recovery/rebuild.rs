@@ -206,7 +206,7 @@ fn a_race_ends_as_in_the_run() {
     let kup = Kup::new();
     let upgrade = "run std/kubeadm-and-os --set target=v1.37.3 --yes";
     let paused =
-        kup.run(&format!("{upgrade} --sim 1+2@v1.36.8 --seed 7 --fault F35@w1 --fault F29@w2")).exits(3);
+        kup.run(&format!("{upgrade} --sim 1+2@v1.36.8 --seed 5 --fault F35@w1 --fault F29@w2")).exits(3);
     let run = id(&paused);
 
     kup.run(&format!("runs repair w1 {run}")).exits(0);
