@@ -50,11 +50,11 @@ pub struct RunSummary {
     pub(crate) lost_servers: Vec<String>,
     /// The workloads from which the drains of each node have taken pods.
     pub evicted: HashMap<String, BTreeSet<String>>,
-    /// What the run has measured.
+    /// The measurements of the run.
     pub harm: Harm,
-    /// What the changes have made different on nodes, each with the first node that has shown it.
+    /// The differences that changes have caused on nodes, each with the first node that has shown it.
     pub differences: IndexMap<String, String>,
-    /// What the tests of nodes had to leave out, each with its nodes.
+    /// The checks that node tests had to skip, each with its nodes.
     pub untested: IndexMap<String, IndexSet<String>>,
     /// The warnings outside of step results, each with its nodes.
     pub warnings: IndexMap<String, IndexSet<String>>,
@@ -88,18 +88,18 @@ pub struct StepSummary {
     pub result: StepResult,
     /// Whether the last attempt failed, even if the step was undone later.
     pub failed: bool,
-    /// What the step changed or returned, or why it failed or was skipped.
+    /// The change or result of the step, or why it failed or was skipped.
     pub outcome: Note,
     /// Its result, if this is a version.
     pub(crate) version: Option<Version>,
     /// The number of its attempts.
     pub attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
-    /// What it did, in the order of time.
+    /// Its activities, oldest first.
     pub periods: Vec<Period>,
     /// When the step started, if it is active. A retry does not change this.
     pub active_since: Option<u64>,
-    /// What the step waits for, and since when.
+    /// The reason for its current wait, and when that began.
     pub waits_for: Option<(String, u64)>,
     /// When the step started for the first time, or when a rollback started to undo it.
     first_start: Option<u64>,
@@ -113,7 +113,7 @@ pub struct StepSummary {
 /// A period in which a step did one thing.
 #[derive(Debug)]
 pub struct Period {
-    /// What the step did.
+    /// The activity of the step.
     pub activity: Activity,
     /// The start, in milliseconds since the start of the run.
     pub from: u64,
@@ -441,7 +441,7 @@ impl RunSummary {
         let of = |step: &StepId| (law::kept_out(plan.step(*step)), law::returned(plan.step(*step)));
         let (cordoned, returned) = match event {
             Event::WorkFound { step, .. } => (of(step).0, None),
-            // These drains are part of other steps, and have no events of their own.
+            // These drains are part of other steps, and have no separate events.
             Event::StepWaiting { step, reason, .. } if reason.awaited == Some(Awaited::AnotherDrain) => {
                 (law::needs_drained(plan.step(*step)), None)
             }
