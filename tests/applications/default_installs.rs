@@ -252,3 +252,16 @@ fn without_workers_the_first_control_plane_node_is_the_canary() {
         assert_eq!(all.matches("has no effect, because no node follows a canary").count(), 3, "{all}");
     }
 }
+
+#[test]
+fn a_plan_without_a_forecast_is_not_ready() {
+    let object = "{ apiVersion: apps/v1, kind: Deployment, metadata: { name: web, namespace: shop }, \
+        spec: { template: { spec: { tolerations: unreadable } } } }";
+    let text = format!("{}objects = '{object}'\n", shape(2, &[r#"name = "web""#]));
+    let kup = Kup::new().with("c.toml", text);
+    let blocker = "kup cannot tell whether the drains will finish";
+    let plan = kup.run("plan v1.34.2 --sim c.toml").exits(4).says(blocker);
+
+    let accepted = kup.run(&printed_command(&plan.stderr).unwrap());
+    assert!(accepted.code != 2 && !accepted.stderr.contains(blocker), "{}", accepted.stderr);
+}

@@ -76,7 +76,8 @@ pub(super) fn certain_failures(planned: &Planned) -> Vec<Found> {
     if let Some(why) = &drains.failure
         && let Some(step) = plan.ids().find(|id| plan.step(*id).drains() && plan.step(*id).changes())
     {
-        let finding = nameless(format!("kup cannot tell whether the drains will finish: {why}"));
+        let mut finding = nameless(format!("kup cannot tell whether the drains will finish: {why}"));
+        finding.kind = "check-disruption-budgets".into();
         let hint =
             "try again, or check the PDBs yourself and add `--accept check-disruption-budgets --why \"...\"`";
         return vec![Found { step, refuses: true, finding: finding.with_hint(hint) }];
