@@ -42,6 +42,7 @@ pub(crate) struct Exit {
     /// Whether the runtime has lost the container, as in a reboot.
     pub(crate) is_reboot: bool,
     pub(crate) is_success: bool,
+    pub(crate) is_out_of_memory: bool,
     pub(crate) text: String,
 }
 
@@ -88,6 +89,7 @@ fn exit_of(container: &Json) -> Option<Exit> {
         uptime,
         running_since,
         pod_created: 0,
+        is_out_of_memory: reason == "OOMKilled",
         is_reboot: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
         is_success: end["exitCode"] == 0,
         text,

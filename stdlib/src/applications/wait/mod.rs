@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{Container, Pod};
 use self::failed_create::failed_create;
 use self::obstacle::Obstacle;
 use super::prelude::*;
+use crate::api::Exit;
 use crate::finding::NOT_RECOVERED;
 use crate::health::blame;
 
@@ -186,7 +187,10 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
 
 /// Returns when the run's last outage has ended, if the pods of a workload exit, and whether they may still be waiting for it.
 fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) {
-    let exits = |index: &WorkloadId| state.pods.of(*index).any(|pod| pod.exit.is_some());
+    // A container that exceeds its memory limit does not wait for another workload.
+    let gives_up = |exit: &Exit| !exit.is_out_of_memory;
+    let exits =
+        |index: &WorkloadId| state.pods.of(*index).any(|pod| pod.exit.as_deref().is_some_and(gives_up));
     let Some(index) = state.pods.id_of(name).filter(exits) else { return (Duration::ZERO, false) };
     // Two broken workloads do not excuse each other.
     let is_on_its_way = |other: WorkloadId| state.pods.workloads[other].failing == 0;
