@@ -63,7 +63,10 @@ impl Operator {
         let end = end::inspect(&self.kup, first, &self.repaired, done.and_then(|run| self.goals.get(run)));
 
         // A person who accepts the state of a workload can give up its last pod.
-        let avoidable = end.last_pods.iter().find(|pod| self.case.has_second_node_for(pod));
+        // So can one who runs a plan that announces this, after an autoscaler has removed the second node.
+        let has_lost_node = self.case.first_command().contains("--fault F57@");
+        let is_announced = has_lost_node && self.story.concat().contains("will lose their last ready pod");
+        let avoidable = end.last_pods.iter().find(|pod| self.case.has_second_node_for(pod) && !is_announced);
         if let Some(pod) = avoidable.filter(|_| !self.has_entered("--accept not-recovered")) {
             return Err(format!("kup has evicted the last ready pod {pod}"));
         }
