@@ -99,7 +99,7 @@ pub(crate) struct Missing {
     pub(crate) is_ending: bool,
     /// Whether a pod has a node, and is not Ready.
     pub(crate) is_starting: bool,
-    /// Whether a pod finds no node.
+    /// Whether a pod finds no node, or cannot be created because a required webhook finds none.
     pub(crate) is_unschedulable: bool,
     /// Whether drains have evicted some of them.
     pub(crate) is_drained: bool,
@@ -107,7 +107,7 @@ pub(crate) struct Missing {
     pub(crate) quiet: Duration,
 }
 
-/// A mutating webhook that drains have stopped, as the drain of one of its clients sees it.
+/// An injector that drains have stopped, as the drain of one of its clients sees it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InjectorOutage {
     /// Whether its new pods find no node.

@@ -89,7 +89,7 @@ pub struct DrainArgs {
     /// Whether the images of a workload's only pod are pulled first.
     #[serde(default)]
     pub pulls_images: bool,
-    /// Whether evictions are ordered around mutating webhooks.
+    /// Whether evictions are ordered around the webhooks that new pods need.
     #[serde(default)]
     pub orders_injectors: bool,
 }

@@ -566,13 +566,13 @@ impl Cluster {
         None
     }
 
-    /// Returns the index of each webhook that mutates pods, with the pods that answer it.
+    /// Returns the index of each webhook that new pods need, with the pods that answer it.
     pub(super) fn injectors(&self) -> impl Iterator<Item = (usize, &[PodId])> {
         let all = self.servers.iter().map(Vec::as_slice).enumerate();
         all.filter(|(index, _)| self.webhooks[*index].0.is_injector())
     }
 
-    /// Returns whether one of these webhooks mutates the replacement of a pod.
+    /// Returns whether one of these webhooks covers the replacement of a pod.
     pub(super) fn is_client(&self, injector: usize, id: PodId) -> bool {
         let pod = &self.pods[id];
         pod.is_replaced

@@ -99,7 +99,7 @@ pub struct DrainStep {
     pub unmanaged: bool,
     /// Whether kup evicts the pods in rounds. A command of the user evicts all at once.
     pub has_rounds: bool,
-    /// Whether it orders its evictions around mutating webhooks.
+    /// Whether it orders its evictions around the webhooks that new pods need.
     pub orders_injectors: bool,
     /// The setting `surge`.
     pub surge: bool,
@@ -561,7 +561,7 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
 async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec<(Webhook, Vec<String>)>> {
     let mut required = Vec::new();
     for webhook in all {
-        if !(webhook.is_for_pods && (webhook.must_answer || webhook.is_mutating)) {
+        if !webhook.is_injector() {
             continue;
         }
         let Some(service) = &webhook.service else { continue };

@@ -58,9 +58,9 @@ impl Webhook {
         }
     }
 
-    /// Returns whether it can change new pods, for example to add a sidecar.
+    /// Returns whether new pods need it: it changes them, for example to add a sidecar, or the API refuses them without it.
     pub(crate) fn is_injector(&self) -> bool {
-        self.is_mutating && self.is_for_pods
+        self.is_for_pods && (self.is_mutating || self.must_answer)
     }
 
     /// Adds the alternative to a fix. A mutating webhook has none: objects that bypass it never get its changes.
@@ -289,20 +289,24 @@ struct Configuration {
 
 /// Returns all webhooks.
 pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
-    let validating =
-        api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
-    let mut webhooks = webhooks_of(validating, false);
+    let mut webhooks = validating(kube).await?;
     webhooks.extend(mutating(kube).await?);
     name_namespaces(kube, &mut webhooks).await?;
     Ok(webhooks)
 }
 
-/// Returns the webhooks that mutate new pods.
+/// Returns the webhooks that new pods need. A role that an older version generated may list only the mutating ones.
 pub(crate) async fn injectors(kube: &kube::Client) -> Result<Vec<Webhook>> {
     let mut webhooks = mutating(kube).await?;
+    webhooks.extend(if_available(validating(kube).await)?.unwrap_or_default());
     webhooks.retain(Webhook::is_injector);
     name_namespaces(kube, &mut webhooks).await?;
     Ok(webhooks)
+}
+
+async fn validating(kube: &kube::Client) -> Result<Vec<Webhook>> {
+    let all = api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
+    Ok(webhooks_of(all, false))
 }
 
 async fn mutating(kube: &kube::Client) -> Result<Vec<Webhook>> {

@@ -1,5 +1,5 @@
-//! Orders evictions around injectors: the webhooks that mutate pods. A pod that is created while its injector is down never gets
-//! its sidecar. So an injector's last pod leaves its node last, and the pods that it covers stay until it is back.
+//! Orders evictions around injectors: the webhooks that new pods need. While one is down, a pod never gets its sidecar, or the API
+//! refuses it. So an injector's last pod leaves its node last, and the pods that it covers stay until it is back.
 
 use engine::problem::Awaited;
 
@@ -22,7 +22,7 @@ const TERMINATION_TIME: Duration = Duration::from_secs(10 * 60);
 /// How long a rollback waits for an injector.
 const ROLLBACK_WAIT: Duration = Duration::from_secs(60);
 
-/// A mutating webhook with the workloads behind its Service.
+/// A webhook with the workloads behind its Service.
 struct Injector {
     webhook: Webhook,
     servers: Vec<WorkloadId>,
@@ -75,8 +75,22 @@ impl Injectors {
 
         let client = title(state.pods.name(self.awaited_client(state, uid, kept, now)?));
         let reason =
-            Reason::from(format!("it is the last pod of a mutating webhook, so {client} is evicted first"));
+            Reason::from(format!("it is the last pod of an admission webhook, so {client} is evicted first"));
         Some(Hold::ForClient(reason.awaiting(Awaited::Applications)))
+    }
+
+    /// Notes the workloads whose new pods a required webhook refuses until it has a node again.
+    pub(crate) fn note_refusals(&self, state: &mut State, now: Duration) {
+        state.refused.clear();
+        for injector in self.all.iter().filter(|injector| injector.webhook.must_answer) {
+            let Some(server) = stopped_server(state, injector, now) else { continue };
+            if !finds_no_node(state, server) {
+                continue;
+            }
+
+            let clients = Vec::from_iter(state.pods.ids().filter(|index| is_client(state, injector, *index)));
+            state.refused.extend(clients.into_iter().map(|client| (client, server)));
+        }
     }
 
     pub(crate) fn is_injector(&self, index: WorkloadId) -> bool {
@@ -95,8 +109,8 @@ impl Injectors {
         let client = state.pods.get(uid)?.workload;
         let stopped = || self.all.iter().filter_map(|one| Some((one, stopped_server(state, one, now)?)));
         let is_unschedulable = |index: WorkloadId| {
-            let server = &state.pods.workloads[index];
-            server.unschedulable > 0 && server.unschedulable == server.living
+            finds_no_node(state, index)
+                || (state.refused.contains_key(&index) && state.pods.workloads[index].living == 0)
         };
 
         for (injector, index) in stopped().filter(|(injector, _)| is_client(state, injector, client)) {
@@ -158,6 +172,11 @@ fn is_client(state: &State, injector: &Injector, index: WorkloadId) -> bool {
     kind != "Pod"
         && !injector.servers.contains(&index)
         && injector.webhook.covers(namespace, Some(&state.pods.workloads[index].labels))
+}
+
+fn finds_no_node(state: &State, index: WorkloadId) -> bool {
+    let workload = &state.pods.workloads[index];
+    workload.unschedulable > 0 && workload.unschedulable == workload.living
 }
 
 /// Returns the workload of an injector that is down after a drain of this run.

@@ -130,6 +130,7 @@ impl Evictions {
             let mut state = watch.state();
             let now = watch.now();
             watch.count_accepted(&mut state, node);
+            lock(&self.injectors).note_refusals(&mut state, now);
             let (decision, obstacle) =
                 ask_rules(&mut state, uid, &lock(&self.pinned), (drain.surge, only_warns), now);
 
@@ -226,7 +227,11 @@ fn ask_rules(
 
     match counts(state, index, now).eviction(facts, state.missing(index, now)) {
         Decision::Hold => (Decision::Hold, crash),
-        wait @ (Decision::Wait(_) | Decision::NoNode) => (wait, Some(shortage(state, index, now))),
+        wait @ Decision::Wait(_) => (wait, Some(shortage(state, index, now))),
+        Decision::NoNode => {
+            let without_node = state.refused.get(&index).copied().unwrap_or(index);
+            (Decision::NoNode, Some(shortage(state, without_node, now)))
+        }
         other @ (Decision::Evict | Decision::Surge | Decision::Delay(_)) => (other, None),
     }
 }

@@ -85,6 +85,8 @@ pub(crate) struct State {
     pub(crate) budgets_at: Option<Duration>,
     /// The PDBs that drains bypass.
     pub(crate) bypassed: BTreeSet<String>,
+    /// The workloads that get no new pods because a required webhook finds no node, each with the workload of that webhook.
+    pub(crate) refused: FxHashMap<WorkloadId, WorkloadId>,
     /// The nodes whose lane is open, and whose drain has not begun.
     pub(crate) expected: BTreeSet<String>,
     /// Since when each drained node is in service again.
@@ -268,7 +270,7 @@ impl State {
         Missing {
             is_ending: workload.ending > 0 || workload.available() < workload.ready,
             is_starting: self.pods.unready(index).any(|pod| !pod.is_unschedulable),
-            is_unschedulable: workload.unschedulable > 0,
+            is_unschedulable: workload.unschedulable > 0 || self.refused.contains_key(&index),
             is_drained: workload.taken.values().sum::<u32>() > workload.reserved,
             quiet: now.saturating_sub(workload.changed_at),
         }

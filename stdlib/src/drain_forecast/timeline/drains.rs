@@ -380,7 +380,7 @@ impl Timeline {
                 state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(app).unwrap_or(&0));
             let missing = Missing {
                 is_starting: self.is_starting(*app),
-                is_unschedulable: state.unschedulable > 0,
+                is_unschedulable: self.lacks_node(*app),
                 is_drained: !state.taken.is_empty(),
                 ..Missing::default()
             };
@@ -413,7 +413,7 @@ impl Timeline {
         let missing = Missing {
             is_ending: state.ending > 0,
             is_starting: self.is_starting(app),
-            is_unschedulable: state.unschedulable > 0,
+            is_unschedulable: self.lacks_node(app),
             is_drained: state.taken.values().sum::<usize>() > state.reserved,
             quiet: Duration::from_millis(self.now - state.changed_at),
         };

@@ -1,4 +1,4 @@
-//! The order of evictions around mutating webhooks, as `applications/eviction/injectors.rs` keeps it in a run.
+//! The order of evictions around injectors, as `applications/eviction/injectors.rs` keeps it in a run.
 
 use super::{Drain, Timeline};
 use crate::applications::rules::InjectorOutage;
@@ -22,6 +22,18 @@ impl Timeline {
         (!is_up && self.counts(app).need > 0).then_some(app)
     }
 
+    /// Returns whether a new pod of an application finds no node, or is refused because a required webhook finds none.
+    pub(super) fn lacks_node(&self, app: AppId) -> bool {
+        let awaits_webhook = |pod: &PodId| {
+            let mut own = self.cluster.injectors().filter(|(one, _)| self.cluster.is_client(*one, *pod));
+            own.any(|(_, servers)| {
+                self.stopped_server(servers).is_some_and(|server| self.apps[server].unschedulable > 0)
+            })
+        };
+        self.apps[app].unschedulable > 0
+            || self.refused.iter().filter(|pod| self.cluster.pods[**pod].app == app).any(awaits_webhook)
+    }
+
     pub(super) fn awaited_injector(&self, pod: PodId) -> Option<AppId> {
         let node = self.cluster.pods[pod].node?;
         let stopped = || {
@@ -29,7 +41,7 @@ impl Timeline {
         };
         let is_unschedulable = |app: AppId| {
             let state = &self.apps[app];
-            state.unschedulable > 0 && state.starting + state.settling == 0
+            self.lacks_node(app) && state.starting + state.settling == 0
         };
         let returns = |other: &NodeId| *other != node && self.cluster.placement.nodes[*other].comes_back;
 
