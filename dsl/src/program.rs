@@ -41,6 +41,8 @@ pub struct Program {
     pub policy: Policy,
     /// The attachments of all files, in their order.
     pub attachments: Vec<Attachment>,
+    /// The places of each `before` block and its `after` block, outside of attachments.
+    pub brackets: Vec<(Span, Span)>,
     /// The step that waits for the applications of a drained node, if the playbook drains. The planner adds it.
     pub recovery: Option<Step>,
     /// The step that tests a node before it returns to service, if the playbook returns one. The planner adds it.
@@ -54,6 +56,9 @@ pub struct Program {
 /// The settings that no step reads, because they apply to the whole run of a playbook that drains.
 pub const RUN_SETTINGS: [&str; 7] =
     ["health", "recovery_timeout", "gates", "canary_pods", "url", "harm", "api_harm"];
+
+/// The parameter with the version of an upgrade.
+pub const TARGET: &str = "target";
 
 /// The setting with the maintenance window of the whole run.
 pub const WINDOW: &str = "window";

@@ -63,6 +63,9 @@ pub struct UnfinishedChange {
     /// The files, directories and patterns in its backup on a node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<String>,
+    /// The steps of its `undo` block, for display. kup never runs a command that a node has stored.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undo: Vec<String>,
 }
 
 impl UnfinishedChange {
@@ -74,17 +77,23 @@ impl UnfinishedChange {
 
 const ADOPTED: &str = "adopted_changes";
 
+/// The `undo` block of each adopted change. kup 0.8.0 did not store them.
+const UNDOS: &str = "adopted_undos";
+
 /// Adds the changes that a step adopts to its undo state, so that the journal keeps them.
 pub fn with_adopted(own: Value, adopted: Vec<UnfinishedChange>) -> Value {
     let mut changes = Vec::new();
-    for UnfinishedChange { run, position, key, undo_state, restarts, paths } in adopted {
+    let mut undos = Vec::new();
+    for UnfinishedChange { run, position, key, undo_state, restarts, paths, undo } in adopted {
+        undos.push(Value::List(undo.into_iter().map(Value::Word).collect()));
         let mut fields = vec![Value::Word(run), Value::Number(position.into()), Value::Word(key)];
         fields.push(Value::List(restarts.into_iter().map(Value::Word).collect()));
         fields.push(Value::List(paths.into_iter().map(Value::Word).collect()));
         fields.extend(undo_state);
         changes.push(Value::List(fields));
     }
-    Value::Record([("own".to_string(), own), (ADOPTED.to_string(), Value::List(changes))].into())
+    let fields = [("own", own), (ADOPTED, Value::List(changes)), (UNDOS, Value::List(undos))];
+    Value::Record(fields.map(|(name, value)| (name.to_string(), value)).into())
 }
 
 /// Reverses [`with_adopted`]. Any other undo state is returned as it is.
@@ -94,7 +103,8 @@ pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
     };
 
     let mut adopted = Vec::new();
-    for change in changes {
+    for (index, change) in changes.iter().enumerate() {
+        let undo = items(items(state.get(UNDOS)).get(index));
         if let Value::List(fields) = change
             && let [Value::Word(run), Value::Number(position), Value::Word(key), rest @ ..] = &fields[..]
             && let [Value::List(restarts), Value::List(paths), rest @ ..] = rest
@@ -106,10 +116,15 @@ pub fn split_adopted(state: &Value) -> (Value, Vec<UnfinishedChange>) {
                 undo_state: rest.first().cloned(),
                 restarts: restarts.iter().map(ToString::to_string).collect(),
                 paths: paths.iter().map(ToString::to_string).collect(),
+                undo: undo.iter().map(ToString::to_string).collect(),
             });
         }
     }
     (own.clone(), adopted)
+}
+
+fn items(list: Option<&Value>) -> &[Value] {
+    if let Some(Value::List(items)) = list { items } else { &[] }
 }
 
 /// The end of the work of a step.

@@ -80,6 +80,8 @@ pub struct Notes {
     restored: BTreeSet<String>,
     /// The baselines for the test at the end of a canary soak.
     pub for_soak: BTreeMap<String, Before>,
+    /// The user's steps in `when` blocks that the run has skipped. They have asked for no change.
+    pub untaken: BTreeSet<StepId>,
 }
 
 impl Notes {
@@ -108,7 +110,11 @@ impl Notes {
                         .insert(tested.node.clone(), Before { facts: facts.clone(), ..Before::default() });
                 }
             }
+            Event::StepSkipped { step, .. } if plan.step(*step).maybe && plan.step(*step).is_custom() => {
+                self.untaken.insert(*step);
+            }
             Event::WorkFound { step, .. } => {
+                self.untaken.remove(step);
                 let changed = plan.step(*step).changed_node().or(plan.step(*step).upgraded_group());
                 if let Some(before) = changed.and_then(|node| self.before.get_mut(node)) {
                     before.has_begun = true;

@@ -21,7 +21,7 @@ pub use engine::check::Check;
 use engine::check::UnfinishedChange;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
-use engine::plan::{Plan, StepId};
+use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Note, Reason};
 
 /// The arguments of a step by parameter.
@@ -300,6 +300,7 @@ pub fn parse_record(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> 
         undo_state: None,
         restarts: Vec::new(),
         paths: Vec::new(),
+        undo: Vec::new(),
     };
     let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
     for entry in &mut entries {
@@ -307,6 +308,18 @@ pub fn parse_record(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> 
         entry.run.retain(|c| c.is_ascii_alphanumeric() || c == '-');
     }
     entries
+}
+
+/// Returns a step's `undo` block as a record has it.
+pub fn recorded_undos(step: &Step) -> Vec<String> {
+    step.written_undos().map(|undo| crate::credentials::mask(&undo.text).to_string()).collect()
+}
+
+/// Names the steps in the `undo` block of a pending change that its adopter lacks, because the playbook has replaced the command.
+pub fn lost_undos(change: &UnfinishedChange, adopter: &Step) -> Option<String> {
+    let own = recorded_undos(adopter);
+    let lost: Vec<&str> = change.undo.iter().filter(|undo| !own.contains(undo)).map(String::as_str).collect();
+    (!lost.is_empty()).then(|| format!("`{}`", lost.join("`, `")))
 }
 
 /// Notifies other people of the work of a step before it starts.

@@ -8,12 +8,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
+use engine::effects::Effects;
 use engine::hash::Sha256;
 use engine::local_path;
 use engine::plan::{LocalFiles, Plan, Step};
 use engine::problem::Failure;
+use engine::shell::{commands_in, is_shell};
 
 use crate::action::Actions;
 use crate::action::Arguments;
@@ -69,6 +71,21 @@ pub fn of_step<'a>(files: &'a LocalFiles, step: &'a Step) -> impl Iterator<Item 
 
 fn of_arguments<'a>(files: &'a LocalFiles, args: &'a Arguments) -> impl Iterator<Item = &'a str> {
     args.values().flat_map(items).filter_map(Value::as_text).filter(|text| files.hashes.contains_key(*text))
+}
+
+/// Returns what a user's step does, including the commands in its shell script.
+pub fn effects(step: &Step, playbook_dir: &Path) -> Effects {
+    let script = step.text_arg(Role::Script).and_then(|file| shell_script(playbook_dir, file));
+    Effects::of(step, script.as_deref())
+}
+
+/// Returns the text of a script, unless its first line names another interpreter than a shell.
+fn shell_script(playbook_dir: &Path, file: &str) -> Option<String> {
+    // A pipe can be read only once.
+    let path = local_path(playbook_dir, file).ok().filter(|path| path.is_file())?;
+    let text = file::read_text(&path).ok()?;
+    let interpreter = text.lines().next()?.strip_prefix("#!").unwrap_or("sh");
+    commands_in(interpreter).first().is_some_and(|words| is_shell(&words[0])).then_some(text)
 }
 
 /// Returns the items of a list, or the value itself.

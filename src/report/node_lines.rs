@@ -42,6 +42,23 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
     texts
 }
 
+/// Describes what the playbook has switched off, and how to switch it on again. Nodes with the same commands share a line.
+pub(super) fn switched_off(scheduler: &Scheduler) -> Vec<String> {
+    let plan = scheduler.plan();
+    let command = |id| plan.step(id).text_arg(Role::Command).unwrap_or(&plan.step(id).text);
+    let mut groups: IndexMap<(&str, &str), BTreeSet<String>> = IndexMap::new();
+    for (start, end) in scheduler.switched_off() {
+        groups.entry((command(start), command(end))).or_default().extend(plan.step(end).node.clone());
+    }
+
+    let mut texts = Vec::new();
+    for ((start, end), nodes) in groups {
+        let place = if nodes.is_empty() { String::new() } else { format!(" on {}", names(&nodes)) };
+        texts.push(format!("`{start}` is still in effect; the playbook ends it with `{end}`{place}"));
+    }
+    texts
+}
+
 /// Returns the nodes that a drain has marked for load balancers and autoscalers, with the keys of their marks.
 pub(super) fn marks(saved: &RunRecord) -> IndexMap<String, Vec<String>> {
     let notes = &saved.state().applications;
@@ -81,6 +98,9 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     }
     for text in unfinished_pairs(scheduler) {
         lines.push(("unfinished", text));
+    }
+    if !alive || scheduler.state().mode != Mode::Going {
+        lines.extend(switched_off(scheduler).into_iter().map(|text| ("unfinished", text)));
     }
 
     if scheduler.state().rollback_started {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster_state::ClusterState;
 use super::finding::AcceptedLine;
 use super::harm::HarmLine;
+use super::node_lines::{switched_off, unfinished_pairs};
 use super::{Snapshot, mode_word, typed_line};
 use crate::report::why::Cause;
 
@@ -191,7 +192,10 @@ pub(crate) fn status_line(
         stages,
         accepted: accepted.map(AcceptedLine::from).collect(),
         joined: saved.summary().joined.clone(),
-        unfinished: super::node_lines::unfinished_pairs(saved.scheduler()),
+        unfinished: [unfinished_pairs, switched_off]
+            .iter()
+            .flat_map(|list| list(saved.scheduler()))
+            .collect(),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
         marked: super::node_lines::marks(saved),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),

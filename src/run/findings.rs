@@ -1,7 +1,6 @@
 //! Prints what speaks against a run: what blocks it, its risks, its maintenance windows, and the verdict of its checks.
 
 use dsl::diagnostic::Diagnostic;
-use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
@@ -20,6 +19,7 @@ use operations::plan::verdict::{Reason, Topic, Verdict, only_checks};
 use operations::plan::{laws, windows};
 use operations::playbook::position::{Place, place};
 use operations::{one_line, printable};
+use stdlib::preflight::of_plan::relaxed_tests;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::Cli;
@@ -261,6 +261,7 @@ fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
         all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
     all.extend(request.unused.notes(planned));
+    all.extend(relaxed_tests(plan, &planned.session.playbook_dir).iter().map(|text| one_line(text)));
     all.extend(newer_patch(plan, &planned.session.inventory));
     if depth >= Depth::Details {
         all.extend(planned.rehearsed.notes.iter().map(|text| one_line(text)));
@@ -342,7 +343,7 @@ fn details(console: Console, output: &str, hint: &str, last: &str) {
 
 /// Names the newest good patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
 fn newer_patch(plan: &Plan, inventory: &Inventory) -> Option<String> {
-    let Some(Value::Version(target)) = plan.params.get("target") else { return None };
+    let target = plan.target()?;
     let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
     let newest = Patches::known().newest_good(target.minor(), DEFAULT_AGE, today());
     let newest = newest.ok().filter(|newest| is_upgrade && newest.version > *target)?;

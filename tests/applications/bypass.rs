@@ -210,6 +210,6 @@ async fn a_plan_is_refused_without_the_permission_to_delete_pods() {
     run.ports.kube = Some(kube::Client::new(denying, "default"));
 
     let session = session("", &kup.path(""), &run.ports, &run.stored.inventory).for_probes();
-    let found = stdlib::preflight::of_plan::check(&run.stored.plan, session, &Default::default()).await;
+    let found = stdlib::preflight::of_plan::check(&run.stored.plan, session).await;
     assert!(found.iter().any(|found| found.refuses && found.finding.text.contains("delete pods in shop")));
 }

@@ -125,9 +125,7 @@ async fn the_plan_shows_the_exemption_for_a_rejected_test_pod() {
         (Duration::ZERO, Some(error(400, "admission webhook \"teams\" denied the request: no team")))
     });
     let session = session(trial.run.run, &trial.kup.path(""), &trial.run.ports, &trial.run.stored.inventory);
-    let found =
-        stdlib::preflight::of_plan::check(&trial.run.stored.plan, session.for_probes(), &Default::default())
-            .await;
+    let found = stdlib::preflight::of_plan::check(&trial.run.stored.plan, session.for_probes()).await;
     let warning = found.iter().find(|one| one.finding.text.starts_with("NO TEST POD")).unwrap();
     assert!(!warning.refuses && json!(warning.finding).to_string().contains("key: kup.dev/node-test"));
 }

@@ -69,6 +69,19 @@ const CLUSTER_STEPS: [&str; 3] = [
 
 const RELOAD: &str = r#"run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" { undo { run command "cat /etc/app/a /etc/app/b > /etc/app/loaded" } }"#;
 
+/// A restart without an undo, whose argument comes from a substitution.
+const RESTART_BY_NAME: &str =
+    r#"run command "restart-app.sh $(own-name --short)" { allow no-undo "it only restarts" }"#;
+
+/// Rhai scripts: a wait that a rollback repeats, and a report that it does not.
+const SCRIPTS: &str = r#"task storage healthy () script """
+  if node == () { wait("the storage", "1s"); }
+"""
+task report () script """
+  say("done");
+"""
+"#;
+
 /// A file, and a handler whose undo is another command.
 const TRIGGER: &str = r#"let ca = write file "/etc/app/ca" text="ca#""#;
 const HANDLER: &str = r#"when ca.changed { run command "cp /etc/app/ca /etc/app/trusted" { undo { run command "cat /etc/app/ca > /etc/app/trusted" } } }"#;
@@ -157,12 +170,49 @@ fn runbook(random: &mut Random, batch: usize) -> String {
         lines.push("}\n}".to_string());
     }
 
+    // These choices come from the line numbers, so that the seeds of known faults keep their runbooks.
     let mut text = String::new();
     for (number, line) in lines.iter().enumerate() {
+        let line = match line.as_str() {
+            r#"restart service "agent""# if number % 2 == 0 => RESTART_BY_NAME,
+            "}\n}" if number % 3 > 0 => "storage healthy\nreport\n}\n}",
+            line => line,
+        };
         text.push_str(&line.replace('#', &number.to_string()));
         text.push('\n');
     }
-    text
+    text + SCRIPTS
+}
+
+/// Returns the scripts that a rollback has wrongly repeated or omitted.
+fn wrong_scripts(plan: &Plan, events: &[Event]) -> Vec<String> {
+    let is_done =
+        |id: StepId| events.iter().any(|event| matches!(event, Event::StepDone { step, .. } if *step == id));
+    let undone = |id: StepId| events.iter().rposition(|event| *event == Event::UndoDone { step: id });
+
+    let mut wrong = Vec::new();
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        if step.action == "report" && undone(id).is_some() {
+            wrong.push(format!("{} was repeated", step.key));
+        }
+        if step.action != "storage healthy" || !is_done(id) {
+            continue;
+        }
+
+        // An equal wait of another stage can stand in for it.
+        let is_twin = |other: &StepId| {
+            plan.step(*other).action == step.action && plan.subject(*other) == plan.subject(id)
+        };
+        let repeated = plan.ids().filter(is_twin).filter_map(undone).max();
+        let lane = || plan.ids().filter(|other| plan.step(*other).scope == step.scope);
+        let last_undo = lane().filter(|other| plan.needs_replay(*other)).filter_map(undone).min();
+        // The rollback reports a wait that may look for a service which it removes.
+        let is_doubtful = lane().any(|other| plan.step(other).kind == dsl::program::Kind::Setup);
+        if repeated < last_undo && !is_doubtful {
+            wrong.push(format!("{} was not repeated", step.key));
+        }
+    }
+    wrong
 }
 
 /// Returns everything that a runbook can change.
@@ -199,7 +249,7 @@ fn missing_restarts(plan: &Plan, events: &[Event]) -> Vec<String> {
     }
 
     let has = |id: StepId, words: &[&str]| words.iter().any(|word| plan.step(id).text.contains(*word));
-    let is_restart = |id: StepId| has(id, &["restart ", "reboot", "cat /etc"]);
+    let is_restart = |id: StepId| has(id, &["restart ", "restart-app", "reboot", "cat /etc"]);
     let mut missing = Vec::new();
     for (index, restart) in started.iter().copied().enumerate().filter(|(_, id)| is_restart(*id)) {
         let node = plan.subject(restart);
@@ -263,6 +313,7 @@ async fn roll_back(run: &SimulatedRun, store: &Store, mut kill: Option<Point>) -
             wrong.push(format!("the rollback has failed: {failure:?}"));
         }
         wrong.extend(missing_restarts(&run.stored.plan, &events));
+        wrong.extend(wrong_scripts(&run.stored.plan, &events));
         return wrong;
     }
 }

@@ -307,6 +307,45 @@ fn a_change_that_no_step_adopts_is_named_and_keeps_its_node_cordoned() {
 }
 
 #[test]
+fn the_undo_of_a_replaced_command_is_named() {
+    let undo = r#"{ undo { run command "rm -f /etc/app.flag" } }"#;
+    let unrecorded = format!(r#"run command "touch /etc/app.flag" {undo}"#);
+    let keeping = format!("{BAD_COMMAND} {undo}");
+    for (wrong, corrected, is_lost) in [
+        (&keeping, ORIGINAL, true),
+        (&unrecorded, ORIGINAL, true),
+        (&keeping, &keeping.replace("bad", "good"), false),
+        (&unrecorded, &unrecorded, false),
+    ] {
+        let aborted = abort(run(&on_w1(&format!("{wrong}; {FAILS}")), "", 3));
+        let (aborted, text) = plan_after(aborted, &on_w1(corrected), 0);
+        assert_eq!(text.contains("a rollback will not run `run command"), is_lost, "{text}");
+
+        let rollback = next_run(aborted, &on_w1(corrected), 0).kup.run("rollback --yes").exits(0);
+        let is_named = (rollback.stdout + &rollback.stderr).contains("also had the undo");
+        assert_eq!(is_named, is_lost && *wrong == keeping, "{wrong}");
+    }
+}
+
+#[test]
+fn an_earlier_stage_does_not_uncordon_the_failed_canary() {
+    let reboot = on_w1("drain; reboot always=true; uncordon").replace("stage workers", "stage reboot");
+    let blocked = operations::Exit::Blocked as i32;
+    for check in [
+        canary(&format!("let edit = {FILE}")),
+        on_w1(&format!("drain; reboot always=true; {FAILS}; uncordon")),
+    ] {
+        let stages = format!("{reboot}\n{check}");
+        let (_, text) = plan_after(abort(run(&stages, "", 3)), &stages, blocked);
+        assert!(text.contains("would uncordon it before it"), "{text}");
+
+        // The check comes first, so it is repeated in time.
+        let stages = format!("{check}\n{reboot}");
+        plan_after(abort(run(&stages, "", 3)), &stages, 0);
+    }
+}
+
+#[test]
 fn a_rollback_explains_the_cordon_of_the_aborted_run() {
     let stages = canary(&format!("let edit = {FILE}"));
     let second = next_run(abort(run(&stages, "", 3)), &stages, 3);

@@ -78,6 +78,7 @@ impl<'a> Checker<'a> {
         // The `after` block can use the results of the steps before it.
         let (_, closing) = self.policies(frame, &after);
         around.after = closing.after;
+        self.note_bracket(&[policies, after].concat());
 
         frame.locals.truncate(outer_locals);
         frame.in_lane = was_in_lane;
@@ -99,7 +100,14 @@ impl<'a> Checker<'a> {
             self.block(&mut inner, block, true);
             frame.slots = inner.slots;
         }
+        self.note_bracket(&policies);
         self.policies(frame, &policies)
+    }
+
+    fn note_bracket(&mut self, lines: &[&ast::Policy]) {
+        let before = lines.iter().find(|line| matches!(line.kind, PolicyKind::Before(_)));
+        let after = lines.iter().find(|line| matches!(line.kind, PolicyKind::After(_)));
+        self.brackets.extend(before.zip(after).map(|(before, after)| (before.span, after.span)));
     }
 
     /// Checks the statements of a block. Its policy is already checked.

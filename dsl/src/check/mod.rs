@@ -127,6 +127,8 @@ struct Checker<'a> {
     /// The playbooks that tests refer to. If `None`, tests are not checked.
     tested: Option<&'a Tested>,
     found: Vec<Diagnostic>,
+    /// See [`Program::brackets`].
+    brackets: Vec<(Span, Span)>,
     /// The meaning of each name, if it is recorded.
     references: References,
     tasks: Vec<Task>,
@@ -183,6 +185,7 @@ impl<'a> Checker<'a> {
             missing_modules: BTreeSet::new(),
             tested,
             found: loaded.found.clone(),
+            brackets: Vec::new(),
             references: References { is_active: kind == FileKind::InEditor, ..References::default() },
             tasks: Vec::new(),
             declarations: Vec::new(),

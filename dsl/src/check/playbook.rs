@@ -92,7 +92,8 @@ impl<'a> Checker<'a> {
         let title = title.unwrap_or_default();
         let on_failure = on_failure.unwrap_or_default();
         policy.hosts.extend(hosts);
-        Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
+        let brackets = self.brackets.clone();
+        Program { title, hooks, stages, on_failure, policy, attachments, brackets, ..Program::default() }
     }
 
     /// Reports a playbook without a title or without a stage.

@@ -101,7 +101,9 @@ pub(super) fn dead_undo(subject: &Subject<'_>, found: &mut Found) {
         }
         // A rollback repeats a wait that is its own undo.
         let is_own_undo = matches!(undo.0.as_slice(), [Stmt::Step(same)] if same.task == step.task && step.text.ends_with(&same.text));
-        if is_own_undo && task.header.traits.param(Role::Interval).is_some() {
+        let can_wait =
+            matches!(task.body, TaskBody::Script(_)) || task.header.traits.param(Role::Interval).is_some();
+        if is_own_undo && can_wait {
             return;
         }
         let problem = match &task.body {

@@ -43,6 +43,8 @@ pub enum Role {
     Script,
     /// Data that the step writes, or passes to its script.
     Content,
+    /// The pattern of the lines that the step replaces in its file.
+    Replaced,
     /// A command line that succeeds if the work is already done.
     Guard,
     /// The files that are backed up for the undo.
@@ -97,6 +99,7 @@ impl Role {
         };
         match self {
             Role::Command
+            | Role::Replaced
             | Role::Guard
             | Role::File
             | Role::Service

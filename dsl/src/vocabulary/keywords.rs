@@ -166,7 +166,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     (
         "argument",
         "assigns roles to parameters: `argument command(line), guard(unless)`. The roles are command, \
-         script, content, guard, kept_files, sensitive, interval, file, service, running, if_stopped, \
+         script, content, replaced, guard, kept_files, sensitive, interval, file, service, running, if_stopped, \
         object, namespace, key, health_scope, force, tests, static_pods, packages, runtime_package, \
         patches, kubelet_configuration, downgrade and emptydir",
     ),

@@ -34,6 +34,7 @@ pub mod service;
 mod show;
 mod spare_places;
 mod step;
+mod temporary;
 mod triggers;
 mod undo;
 mod way_back;
@@ -44,9 +45,9 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 
-use dsl::program::{HookEvent, HookSubject, OnFailure};
+use dsl::program::{HookEvent, HookSubject, OnFailure, TARGET};
 use dsl::span::Span;
-use dsl::value::Value;
+use dsl::value::{Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
@@ -73,7 +74,7 @@ pub(crate) use self::question::eval_with_results;
 pub use self::result_uses::ResultUse;
 pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps, stage_orders};
-pub use self::step::{Step, Undo, UndoStep, Work};
+pub use self::step::{ScriptGate, Step, Undo, UndoStep, Work};
 pub use self::triggers::Trigger;
 pub use self::undo::UndoClaims;
 
@@ -163,6 +164,9 @@ pub struct Plan {
     /// The waits that are their own undo, so that a rollback always repeats them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub repeated_waits: BTreeSet<StepId>,
+    /// The places of each `before` block and its `after` block, outside of attachments. Empty in plans of kup 0.8.0 and older.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub brackets: Vec<(Span, Span)>,
     /// The drains for which the playbook itself writes `emptydir=refuse`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing_drains: BTreeSet<StepId>,
@@ -287,6 +291,16 @@ impl Plan {
     /// Returns whether a step ensures a fact, such as `deleted(w1)`.
     pub fn ensures(&self, fact: &str) -> bool {
         self.steps.iter().flat_map(|step| &step.ensures).any(|ensured| *ensured == fact)
+    }
+
+    /// Returns the version in the parameter `target`.
+    pub fn target(&self) -> Option<&Version> {
+        if let Some(Value::Version(target)) = self.params.get(TARGET) { Some(target) } else { None }
+    }
+
+    /// Returns whether the setting `way_back` asks for a rollback window.
+    pub fn has_rollback_window(&self) -> bool {
+        matches!(self.params.get("way_back"), Some(Value::Duration(1..)))
     }
 
     /// Returns whether the setting `turn_off` contains a word.

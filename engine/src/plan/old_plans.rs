@@ -92,7 +92,7 @@ fn old_traits(verb: &str, args: &IndexMap<String, Value>) -> Option<Traits> {
         "read secret" => (&[(Command, "line")], &[]),
         "wait until" => (&[(Command, "line"), (Interval, "every"), (Sensitive, "sensitive")], &[]),
         "write file" => (&[(File, "path"), (Content, "text"), (Content, "values")], &[]),
-        "ensure line" => (&[(File, "path"), (Content, "text")], &[]),
+        "ensure line" => (&[(File, "path"), (Content, "text"), (Replaced, "replaces")], &[]),
         "ensure service" => (&[(Service, "name"), (Running, "running")], &[]),
         "restart service" => (&[(Service, "name"), (IfStopped, "stopped")], &[]),
         "ensure label" | "ensure annotation" | "ensure field" => {

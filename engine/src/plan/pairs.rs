@@ -39,6 +39,10 @@ impl Pairs {
         Pairs(all)
     }
 
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Pair> {
+        self.0.values().flatten()
+    }
+
     /// Returns whether a step starts or ends a pair.
     pub(crate) fn contains(&self, plan: &Plan, id: StepId) -> bool {
         let mut all = self.0.get(plan.owner(id).unwrap_or_default()).into_iter().flatten();

@@ -110,3 +110,8 @@ impl Lanes {
         &self.lanes[..count]
     }
 }
+
+/// Returns a name as it appears in a key.
+pub(super) fn key_part(name: &str) -> impl Iterator<Item = char> {
+    name.chars().map(|c| if c.is_alphanumeric() || matches!(c, '.' | '-' | '_' | ':') { c } else { '-' })
+}

@@ -506,7 +506,8 @@ fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
 fn hooks(out: &mut String, plan: &Plan) {
     let row = |same: &[Hook]| {
         let verbs: Vec<&str> = same[0].steps.iter().map(|step| step.text.as_str()).collect();
-        let lanes = if same.len() > 1 { format!("  ({} nodes)", same.len()) } else { String::new() };
+        let nodes: BTreeSet<&str> = same.iter().filter_map(|hook| plan.node_of(hook.scope?)).collect();
+        let lanes = if nodes.len() > 1 { format!("  ({} nodes)", nodes.len()) } else { String::new() };
         [format!("on {}", same[0].text), format!("{}{lanes}", verbs.join("; "))]
     };
     if !plan.hooks.is_empty() {

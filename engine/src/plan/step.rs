@@ -51,6 +51,9 @@ pub struct Step {
     /// Whether the playbook sets the retry policy, and not the header of the verb.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_retry: bool,
+    /// For a Rhai script that can make the run wait or stop: whether a rollback may repeat it. `None` in plans of kup 0.8.0 and older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub script_gate: Option<ScriptGate>,
     /// How to undo the step.
     pub undo: Undo,
     /// For a restart, a reboot or a handler: the changes that it lets take effect. Its undo comes after theirs.
@@ -163,6 +166,16 @@ impl Step {
     pub fn written_file(&self) -> Option<&str> {
         self.text_arg(Role::File)
     }
+}
+
+/// What a Rhai script does besides waiting or stopping the run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ScriptGate {
+    /// It only reads.
+    Reads,
+    /// It sends POST requests, so it may be a notification or take a lock.
+    Posts,
 }
 
 /// The result of probing a step before the run.

@@ -5,7 +5,7 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::undo::saved_paths;
-use super::{Plan, Step, StepId, Undo};
+use super::{Plan, Step, StepId, Undo, UndoStep};
 use crate::check::UnfinishedChange;
 use crate::hash::Sha256;
 
@@ -34,6 +34,12 @@ impl Trigger {
 }
 
 impl Step {
+    /// Returns the steps of the `undo` block that the playbook has written, without the one that restores kept files.
+    pub fn written_undos(&self) -> impl Iterator<Item = &UndoStep> {
+        let kept = self.arg(Role::KeptFiles);
+        self.undo.steps().iter().filter(move |undo| kept.is_none() || undo.args.values().next() != kept)
+    }
+
     /// Returns the files, directories and patterns that the step's undo restores on its node.
     pub fn restored_paths(&self) -> Vec<&str> {
         if self.node.is_none() {
@@ -47,14 +53,18 @@ impl Step {
 }
 
 impl Plan {
-    /// Returns the changes to a node that the run can reach.
+    /// Returns the changes that the run can reach.
+    pub fn reachable_triggers(&self) -> impl Iterator<Item = &Trigger> {
+        self.triggers.iter().filter(|trigger| {
+            self.whens(self.step(trigger.source).scope).all(|(_, branch)| branch.known() != Some(false))
+        })
+    }
+
+    /// Returns those of them that change a node.
     pub fn triggers_on(&self, node: &str) -> Vec<&Trigger> {
-        let is_reachable = |trigger: &&Trigger| {
-            let step = self.step(trigger.source);
-            step.node.as_deref() == Some(node)
-                && self.whens(step.scope).all(|(_, branch)| branch.known() != Some(false))
-        };
-        self.triggers.iter().filter(is_reachable).collect()
+        self.reachable_triggers()
+            .filter(|trigger| self.step(trigger.source).node.as_deref() == Some(node))
+            .collect()
     }
 
     /// Returns the step that adopts a record by path, because the playbook no longer has the step that wrote it.
@@ -85,6 +95,15 @@ impl Plan {
             return Vec::new();
         }
         self.steps_beside(restart).filter(|id| self.trigger(*id).is_some() && changes.contains(id)).collect()
+    }
+
+    /// Returns those of them whose records name the restart. With a `when`, its own triggers are enough. Otherwise each handler
+    /// of a long lane would rewrite all earlier records.
+    pub fn recording_triggers(&self, restart: StepId) -> Vec<StepId> {
+        let all = self.applied_triggers(restart);
+        let mut own = all.clone();
+        own.retain(|id| self.trigger(*id).is_some_and(|trigger| trigger.dependents.contains(&restart)));
+        if own.is_empty() { all } else { own }
     }
 
     /// Identifies a restart across runs, without revealing its command.

@@ -91,10 +91,11 @@ impl Step {
         self.effect == Effect::Reads && self.text_arg(Role::HealthScope).is_some()
     }
 
-    /// Returns whether the step waits for a state, with a verb or by repeating a command.
+    /// Returns whether the step waits for a state, with a verb, with a script or by repeating a command.
     pub fn is_wait(&self) -> bool {
         let polls = self.kind == Kind::Query && (self.arg(Role::Interval).is_some() || self.own_retry);
-        self.undo == Undo::Nothing && (self.kind == Kind::Wait || self.is_health_wait() || polls)
+        let waits = self.kind == Kind::Wait || self.is_health_wait() || self.script_gate.is_some();
+        self.undo == Undo::Nothing && (waits || polls)
     }
 }
 

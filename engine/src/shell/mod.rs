@@ -2,7 +2,12 @@
 
 pub mod syntax;
 
-use self::syntax::{VARIABLE, parse};
+use std::collections::HashMap;
+
+use self::syntax::{Link, Part, VARIABLE, parse};
+
+/// The commands whose arguments set variables.
+const DECLARATIONS: [&str; 3] = ["export", "local", "readonly"];
 
 /// The programs that run another one, each with its options that have a value.
 const WRAPPERS: [(&str, &[&str]); 9] = [
@@ -54,33 +59,124 @@ pub(crate) fn name_of(path: &str) -> &str {
     path.rsplit('/').next().unwrap_or(path)
 }
 
-/// Returns the words of each command that a text for a shell can run, whatever its conditions are. This includes the commands in
-/// `sh -c LINE` and in `$(...)`. Wrappers such as `sudo` are removed, and so is the folder of a program with an absolute path.
-pub fn commands_in(text: &str) -> Vec<Vec<String>> {
-    let mut commands = Vec::new();
-    for part in parse(text) {
-        let substitutions = part.words.iter().flat_map(|word| word.split(VARIABLE).skip(1).step_by(2));
-        // A single word is the name of a variable.
-        commands.extend(substitutions.filter(|inner| inner.contains(' ')).flat_map(commands_in));
-        let words: Vec<String> =
-            part.words.iter().skip_while(|word| *word == "!").map(|word| plain(word)).collect();
-        let [program, rest @ ..] = unwrapped(&words) else { continue };
-        let flags = rest.iter().take_while(|arg| arg.starts_with('-')).count();
-        let has_line = rest[..flags].iter().any(|flag| !flag.starts_with("--") && flag.contains('c'));
-        match rest.get(flags).filter(|_| is_shell(program) && has_line) {
-            Some(line) => commands.extend(commands_in(line)),
-            None => {
-                let program = if program.starts_with('/') { name_of(program) } else { program };
-                commands.push([&[program.to_string()], rest].concat());
-            }
-        }
-    }
-    commands
+/// Stands for a variable or a substitution whose value only the run knows.
+pub(crate) const UNKNOWN_VALUE: &str = "$_";
+
+/// How many words the variables in one word may yield. Nested loops multiply them.
+const MOST_VALUES: usize = 64;
+
+/// A command that a text for a shell can run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SimpleCommand {
+    /// The binary and its arguments, without wrappers such as `sudo`, and without the directory of an absolute path.
+    pub(crate) words: Vec<String>,
+    /// The file that gets its output.
+    pub(crate) file: Option<String>,
+    /// Its here-document, or the words of the command before it in a pipe.
+    pub(crate) input: String,
+    /// How many commands before it are substitutions in its words.
+    pub(crate) substitutions: usize,
 }
 
-/// Returns a word in which `$_` stands for each variable and substitution.
-fn plain(word: &str) -> String {
-    word.split(VARIABLE).step_by(2).collect::<Vec<&str>>().join("$_")
+/// Returns each command that a text can run, whatever its conditions are. This includes the commands in `sh -c LINE` and in
+/// `$(...)`. `args` are the values of `$1` and so on.
+pub(crate) fn simple_commands(text: &str, args: &[String]) -> Vec<SimpleCommand> {
+    let mut walk = Walk::default();
+    for (index, arg) in args.iter().enumerate() {
+        walk.variables.insert((index + 1).to_string(), vec![arg.clone()]);
+        walk.variables.entry("@".to_string()).or_default().push(arg.clone());
+    }
+    walk.text(text);
+    walk.commands
+}
+
+/// Returns the words of each command that a text can run.
+pub fn commands_in(text: &str) -> Vec<Vec<String>> {
+    simple_commands(text, &[]).into_iter().map(|command| command.words).collect()
+}
+
+#[derive(Default)]
+struct Walk {
+    commands: Vec<SimpleCommand>,
+    /// The values that each variable can have.
+    variables: HashMap<String, Vec<String>>,
+}
+
+impl Walk {
+    fn text(&mut self, text: &str) {
+        let mut keyword = None;
+        for part in parse(text) {
+            let starts_loop = std::mem::replace(&mut keyword, part.keyword) == Some("for");
+            let first = self.commands.len();
+            let variables = part.words.iter().flat_map(|word| word.split(VARIABLE).skip(1).step_by(2));
+            // A single word is the name of a variable.
+            for substitution in variables.filter(|inner| inner.contains(' ')) {
+                self.text(substitution);
+            }
+
+            let written = part.words.iter().skip_while(|word| *word == "!");
+            let words: Vec<String> = written.flat_map(|word| self.expand(word)).collect();
+            if let (true, [name, _, values @ ..]) = (starts_loop, &words[..]) {
+                self.variables.insert(name.clone(), values.to_vec());
+                continue;
+            }
+            for (name, value) in
+                words.iter().filter(|word| is_assignment(word)).filter_map(|word| word.split_once('='))
+            {
+                if unwrapped(&words).first().is_none_or(|program| DECLARATIONS.contains(&program.as_str())) {
+                    self.variables.insert(name.to_string(), vec![value.to_string()]);
+                }
+            }
+            self.command(&part, unwrapped(&words), first);
+        }
+    }
+
+    /// Adds a command. Its substitutions begin at the index `first`.
+    fn command(&mut self, part: &Part, words: &[String], first: usize) {
+        let [program, rest @ ..] = words else { return };
+        let file = part.file.as_ref().and_then(|(path, _)| self.expand(path).pop());
+        let file = file.filter(|path| path != "/dev/null");
+
+        let flags = rest.iter().take_while(|arg| arg.starts_with('-')).count();
+        let has_line = rest[..flags].iter().any(|flag| !flag.starts_with("--") && flag.contains('c'));
+        if let Some(line) = rest.get(flags).filter(|_| is_shell(program) && has_line) {
+            self.text(line);
+            if let Some(last) = self.commands.last_mut().filter(|last| last.file.is_none()) {
+                last.file = file;
+            }
+            return;
+        }
+
+        let piped = self.commands[..first].last().filter(|_| part.link == Link::Pipe);
+        let input =
+            part.input.clone().or(piped.map(|last| format!("{} {}", last.words.join(" "), last.input)));
+        let program = if program.starts_with('/') { name_of(program) } else { program };
+        self.commands.push(SimpleCommand {
+            words: [&[program.to_string()], rest].concat(),
+            file,
+            input: input.unwrap_or_default(),
+            substitutions: self.commands.len() - first,
+        });
+    }
+
+    /// Returns a word with each value of its variables.
+    fn expand(&self, word: &str) -> Vec<String> {
+        let mut words = vec![String::new()];
+        for (index, piece) in word.split(VARIABLE).enumerate() {
+            let values = match self.variables.get(piece) {
+                _ if index % 2 == 0 => vec![piece.to_string()],
+                Some(values) if !values.is_empty() => values.clone(),
+                Some(_) | None => vec![UNKNOWN_VALUE.to_string()],
+            };
+            let joined = words.iter().flat_map(|start| values.iter().map(move |end| format!("{start}{end}")));
+            words = joined.take(MOST_VALUES).collect();
+            // Repeated assignments could double the length again and again.
+            if words[0].len() > word.len() + 4096 {
+                return vec![UNKNOWN_VALUE.to_string()];
+            }
+        }
+        words
+    }
 }
 
 #[cfg(test)]
@@ -96,6 +192,7 @@ mod tests {
             ("timeout 5m bash -ec 'a && b c'", "a / b,c"),
             ("echo x$(a b)", "a,b / echo,x$_"),
             ("sh file", "sh,file"),
+            ("d=/etc; for f in a b; do rm $d/$f; done", "rm,/etc/a,/etc/b"),
         ] {
             let found: Vec<String> = commands_in(text).iter().map(|words| words.join(",")).collect();
             assert_eq!(found.join(" / "), commands, "{text}");

@@ -39,7 +39,7 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
         }
     }
 
-    needs::check_forecast(planned, &cx.global).await;
+    needs::check_forecast(cx, args, planned).await;
     join_refusals(&mut planned.blockers, &planned.drains.losses);
     join_refusals(&mut planned.risks, &planned.drains.losses);
     advise_on_budgets(planned, &cx.global);

@@ -13,7 +13,6 @@ pub(crate) mod logins;
 pub mod names;
 pub mod offers;
 pub mod other_upgrades;
-pub(crate) mod own_commands;
 pub mod params;
 pub mod planning;
 pub mod reasons;

@@ -6,7 +6,8 @@ use std::io::{Read, Seek, SeekFrom};
 use runtime::journal::RunDir;
 
 use crate::Context;
-use crate::options::sim::first_run;
+use crate::options::RunOptions;
+use crate::options::sim::{OF_RUN, first_run};
 use crate::record::later_runs::{ChangingRun, LaterRuns};
 use crate::record::run_record::RunRecord;
 
@@ -30,6 +31,16 @@ pub(crate) fn not_over(cx: &Context, simulation: Option<&str>, except: Option<&s
         }
     }
     found
+}
+
+/// Returns the runs that are not over, on all real clusters or on the simulated cluster of a command.
+pub(crate) fn for_command(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
+    let of_run = |sim: &str| first_run(&RunRecord::open(cx, Some(sim.strip_prefix(OF_RUN)?)).ok()?.folder);
+    let simulation = args.sim.as_deref().and_then(of_run);
+    if args.sim.is_some() && simulation.is_none() {
+        return Vec::new();
+    }
+    not_over(cx, simulation.as_deref(), None)
 }
 
 /// Returns whether the last record of a journal ends its run. A large journal takes seconds to read, and most runs are over.

@@ -17,6 +17,9 @@ const MAX_COMBINATIONS: usize = 4096;
 /// Up to this number, all different ways through the `when` blocks are rehearsed. Beyond it, each pair of sides is.
 const MAX_WAYS: usize = 16;
 
+/// With more branches, the rehearsals take each side, but not each pair of sides. The pairs need ever more rehearsals.
+const MAX_PAIRED: usize = 16;
+
 /// Whether each branch runs, by its scope.
 pub(super) type Choice = HashMap<ScopeId, bool>;
 
@@ -25,6 +28,8 @@ pub(super) struct Choices {
     pub(super) all: Vec<Choice>,
     /// The branches that may run, although no choice takes them.
     pub(super) missed: Vec<ScopeId>,
+    /// Whether there are too many branches to try each pair.
+    pub(super) omits_pairs: bool,
 }
 
 /// A value that a condition can tell from others.
@@ -67,7 +72,7 @@ pub(super) fn choices(plan: &Plan) -> Choices {
         }
     }
     if branches.is_empty() {
-        return Choices { all: Vec::new(), missed: Vec::new() };
+        return Choices { all: Vec::new(), missed: Vec::new(), omits_pairs: false };
     }
 
     // A way says for each entry whether its branches run. Many combinations of values give the same way.
@@ -76,8 +81,9 @@ pub(super) fn choices(plan: &Plan) -> Choices {
     for values in &combinations {
         ways.insert(branches.keys().map(|test| test.holds(values)).collect());
     }
+    let omits_pairs = ways.len() > MAX_WAYS && branches.len() > MAX_PAIRED;
     let ways: Vec<&Vec<bool>> =
-        if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering_pairs(&ways) };
+        if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering(&ways, omits_pairs) };
 
     // Turn each way into a choice for the single branches.
     let mut all = Vec::new();
@@ -96,18 +102,21 @@ pub(super) fn choices(plan: &Plan) -> Choices {
             missed.extend_from_slice(scopes);
         }
     }
-    Choices { all, missed }
+    Choices { all, missed, omits_pairs }
 }
 
-/// Returns a few ways that together have each pair of sides that any way has.
-fn covering_pairs(ways: &IndexSet<Vec<bool>>) -> Vec<&Vec<bool>> {
+/// Returns a few ways that together have each pair of sides that any way has, or only each side.
+fn covering(ways: &IndexSet<Vec<bool>>, omits_pairs: bool) -> Vec<&Vec<bool>> {
     let sides = 2 * ways[0].len();
     let pairs = |way: &[bool]| {
         let own: Vec<usize> =
             way.iter().enumerate().map(|(index, runs)| 2 * index + usize::from(*runs)).collect();
+        if omits_pairs {
+            return own;
+        }
         own.iter().flat_map(|a| own.iter().map(move |b| a * sides + b)).collect::<Vec<usize>>()
     };
-    let mut is_covered = vec![false; sides * sides];
+    let mut is_covered = vec![false; if omits_pairs { sides } else { sides * sides }];
     let mut chosen = Vec::new();
     loop {
         let gains =
@@ -263,7 +272,15 @@ impl Subjects {
             });
             values.collect()
         };
-        ((0..all.min(MAX_COMBINATIONS)).map(combination).collect(), is_complete)
+        let mut combinations: Vec<Vec<&Sample>> = (0..all.min(MAX_COMBINATIONS)).map(combination).collect();
+
+        // Random values would never make many flags all false, or all true.
+        if !is_complete {
+            for index in [0, 1] {
+                combinations.push(subjects().map(|samples| &samples[index % samples.len()]).collect());
+            }
+        }
+        (combinations, is_complete)
     }
 }
 
@@ -301,6 +318,14 @@ mod tests {
         assert_eq!(ways(&["all.unready > 0", "all.unready >= 5"]), [vec![], vec![0], vec![0, 1]]);
         assert_eq!(ways(&["r0 == r1", "not (r0 != r1)"]), [vec![], vec![0, 1]]);
         assert_eq!(ways(&[r#"r0 == "a""#, r#"r1 == "a""#]).len(), 4);
+    }
+
+    #[test]
+    fn very_many_conditions_get_each_side_once() {
+        let conditions: Vec<String> =
+            (0..8).flat_map(|a| (0..a).map(move |b| format!("r{a} == r{b}"))).collect();
+        let ways = ways(&conditions.iter().map(String::as_str).collect::<Vec<&str>>());
+        assert_eq!(ways, [Vec::new(), Vec::from_iter(0..conditions.len())]);
     }
 
     #[test]

@@ -170,6 +170,11 @@ impl Judge<'_> {
 
         // Try the other sides of the `when` blocks, until a law is broken. After too many passes, only note them as not judged.
         let choices = branches::choices(&first.plan);
+        if choices.omits_pairs {
+            self.notes.push(
+                "the rehearsal tries each `when` branch, but there are too many to combine them".to_string(),
+            );
+        }
         if choices.all.is_empty() {
             self.note_unreached(&first);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use dsl::program::{ExprKind, Program};
 use dsl::value::Value;
+use engine::effects::{Answer, Change};
 use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
@@ -20,7 +21,6 @@ use super::branches::Choice;
 use super::model::Model;
 use super::witness::Witness;
 use super::{Build, End, Reason};
-use crate::plan::own_commands::OwnCommands;
 
 /// Which run to rehearse.
 #[derive(Clone, Copy)]
@@ -128,7 +128,8 @@ impl Pass {
             let mut hidden_shutdowns = std::mem::take(&mut witness.claims.unknown_on_full_nodes);
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
-                !step.allows(Law::DrainFirst) && OwnCommands::of(step, &playbook_dir).stop_their_node()
+                !step.allows(Law::DrainFirst)
+                    && runtime::local_files::effects(step, &playbook_dir).does(Change::Reboot) == Answer::Yes
             });
 
             trace.completed_changes.retain(|id| !witness.claims.assumed.contains(id));

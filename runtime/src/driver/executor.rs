@@ -8,7 +8,7 @@ mod soak;
 mod undo;
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -66,6 +66,8 @@ pub(super) struct Executor {
     warnings: StepWarnings,
     has_backups: bool,
     result_uses: Arc<[ResultUse]>,
+    /// The names of the records of the plan's own pending changes.
+    pub(super) own_records: Arc<HashSet<String>>,
 }
 
 impl Executor {
@@ -85,6 +87,7 @@ impl Executor {
         Executor {
             has_backups: plan.steps.iter().any(may_back_up),
             result_uses: plan.result_uses().into(),
+            own_records: Arc::new(plan.reachable_triggers().map(|trigger| trigger.record()).collect()),
             plan,
             actions,
             nodes,

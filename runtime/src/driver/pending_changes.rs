@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::executor::Executor;
 use super::within;
-use crate::action::{Check, PendingChange, PendingChanges, parse_record};
+use crate::action::{Check, PendingChange, PendingChanges, parse_record, recorded_undos};
 use crate::failed_read::{OrLog, retried};
 use crate::step_warnings::warn_in_step;
 
@@ -53,9 +53,8 @@ impl Executor {
 
         let list = || async move { records.list(session, host).await };
         let found = Box::pin(retried(&session.ports, list)).await?;
-        let known: Vec<String> = self.plan.triggers_on(&host.name).into_iter().map(Trigger::record).collect();
         for name in found {
-            if name != own && !known.contains(&name) {
+            if name != own && !self.own_records.contains(&name) {
                 let entries = self.read_record(id, &name).await?;
                 if self.plan.adopter(&host.name, &entries) == Some(id) {
                     names.push(name);
@@ -150,6 +149,7 @@ impl Executor {
             undo_state: Some(masked_state),
             restarts: Vec::new(),
             paths: self.plan.step(id).restored_paths().into_iter().map(str::to_string).collect(),
+            undo: recorded_undos(self.plan.step(id)),
         };
         if let Err(failure) = Box::pin(self.add_pending(id, own)).await {
             let cause = failure.message;
@@ -159,7 +159,7 @@ impl Executor {
 
     /// Adds a restart to the records of the changes that it is about to apply. Without this, a later rollback only warns.
     async fn record_restart(&self, id: StepId) {
-        for source in self.plan.applied_triggers(id) {
+        for source in self.plan.recording_triggers(id) {
             let name = self.plan.restart_name(id);
             for record in self.record_names(source).await.or_log().unwrap_or_default() {
                 let Some(mut entries) = self.read_record(source, &record).await.or_log() else { continue };
@@ -224,6 +224,7 @@ impl Executor {
 fn limit_for_lease(entries: &mut [UnfinishedChange]) {
     for entry in entries {
         entry.paths.clear();
+        entry.undo.clear();
         entry.undo_state.take_if(|state| {
             has_list(state) || serde_json::json!(state).to_string().len() > MAX_STATE_IN_LEASE
         });

@@ -158,6 +158,7 @@ pub async fn expect_work(
     session: &Session,
 ) -> (Plan, HashMap<StepId, ProbeResult>) {
     plan.files.hashes = local_files::hashes(&plan, actions, &session.playbook_dir);
+    super::script_action::mark_gates(&mut plan);
 
     let asked = Arc::new(plan);
     let mut probes = probe(&asked, actions, session).await;

@@ -16,7 +16,7 @@ use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
 use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
 use crate::secret::{MASK, Secrets};
-use engine::plan::{Plan, ResultUse};
+use engine::plan::{Plan, ResultUse, ScriptGate};
 use engine::problem::Failure;
 use engine::scheduler::Call;
 
@@ -185,6 +185,16 @@ impl Script {
     /// Returns whether a text contains the placeholder of a secret.
     fn has_secret(&self, text: &str) -> bool {
         !self.placeholders.of(text).is_empty()
+    }
+}
+
+/// Marks the steps whose script can make the run wait or stop, so that a rollback treats them like `wait until`.
+pub(super) fn mark_gates(plan: &mut Plan) {
+    for (name, text) in plan.scripts.iter().filter(|(_, text)| script::is_gate(text)) {
+        let gate = if script::posts(text) { ScriptGate::Posts } else { ScriptGate::Reads };
+        for step in plan.steps.iter_mut().filter(|step| step.action == *name && !step.can_change()) {
+            step.script_gate.get_or_insert(gate);
+        }
     }
 }
 

@@ -165,6 +165,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
             timeout: 600_000,
             retry,
             own_retry: false,
+            script_gate: None,
             undo_after: Vec::new(),
             undo: if *key == "steps" { Undo::Steps(vec![undo.clone(), undo]) } else { Undo::Itself },
             needs: vec![],

@@ -60,6 +60,7 @@ pub(crate) fn plan() -> Plan {
         timeout: 600_000,
         retry,
         own_retry: i == 1,
+        script_gate: None,
         undo_after: Vec::new(),
         undo,
         needs: vec![],

@@ -137,6 +137,11 @@ pub fn is_gate(text: &str) -> bool {
     on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("wait") || calls.has("stop"))
 }
 
+/// Returns whether a script sends POST requests.
+pub(crate) fn posts(text: &str) -> bool {
+    on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
+}
+
 /// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the
 /// sandbox limits.
 pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Answer]) -> ScriptResult {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use engine::effects::{self, Answer};
 use engine::node_test::Facts;
 
 use super::facts::{
@@ -209,7 +210,9 @@ impl Comparison {
     fn mtu(&mut self, change: &Change, asked: &Asked) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let text = format!("the MTU of {} changed from {before} to {now}", change.name);
-        let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || asked.words.contains(now);
+        // To an unknown binary, a number can mean anything.
+        let is_asked = asked.effects.does_to(effects::Change::Mtu, Some(now)) == Answer::Yes;
+        let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || is_asked;
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
 
@@ -235,7 +238,7 @@ impl Comparison {
         } else {
             let is_asked = asked.kubelet
                 || (name.starts_with("hugepages")
-                    && asked.words.iter().any(|word| word.contains("hugepages")));
+                    && asked.effects.does_to(effects::Change::HugePages, None) != Answer::No);
             self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
         }
     }
@@ -259,7 +262,7 @@ impl Comparison {
             return;
         }
         let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
-        let is_asked = change.group == HANDLER && asked.words.contains(name);
+        let is_asked = change.group == HANDLER && asked.has(effects::Change::Runtime, name);
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
@@ -284,8 +287,7 @@ impl Comparison {
             "default" => "the default route is missing".to_string(),
             _ => format!("the route to {destination} is missing"),
         };
-        // The words of a command end at the colons of IPv6.
-        let is_asked = destination.split(':').all(|word| asked.words.contains(word));
+        let is_asked = asked.has(effects::Change::RemoveRoute, destination);
         self.lose_unless(
             is_asked || change.before != Some("static"),
             change,
@@ -334,7 +336,7 @@ impl Comparison {
             text += &format!(", and {user} uses it");
         }
         let matters = is_worse && (has_data || user.is_some());
-        self.lose_unless(!matters || asked.words.contains(path), change, path, text, PATIENCE);
+        self.lose_unless(!matters || asked.has(effects::Change::Unmount, path), change, path, text, PATIENCE);
     }
 
     fn port(&mut self, change: &Change, before: &Facts, asked: &Asked) {
@@ -362,7 +364,8 @@ impl Comparison {
             "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => asked.static_pods,
             _ => asked.static_pods || asked.fewer_programs,
         };
-        let is_asked = (has_new_settings && change.group == PORT) || asked.words.contains(port);
+        let is_asked =
+            (has_new_settings && change.group == PORT) || asked.has(effects::Change::ClosePort, port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
@@ -375,8 +378,9 @@ impl Comparison {
                 self.lose(change, &unit, format!("service {name} has failed"), PATIENCE);
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
-                let is_asked =
-                    asked.fewer_programs || asked.words.contains(name) || asked.words.contains(&unit);
+                let is_asked = asked.fewer_packages
+                    || asked.has(effects::Change::Stop, name)
+                    || asked.has(effects::Change::Disable, name);
                 let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }

@@ -13,6 +13,7 @@
 //! hints      where to look after each regression
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
+//! relaxed    what a test accepts because kup does not know a binary
 //! of_plan    the tests that a run will not be able to do
 //! policy     network policies that block the test pod
 //! cluster    the same idea for the whole cluster: one baseline, and checkpoints
@@ -43,6 +44,7 @@ mod ports;
 mod reach;
 mod recent;
 mod registries;
+pub(crate) mod relaxed;
 pub(crate) mod repeat;
 mod settings;
 pub(crate) mod step;

@@ -1,10 +1,13 @@
 //! The changes that a plan makes to each node that it tests. A change that the playbook asks for does not count as a loss.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
 
 use dsl::program::{Kind, Property, Role};
 use engine::claim::Name;
+use engine::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
+use runtime::local_files;
 
 use crate::args::{InstallRuntimeArgs, TryNewNodeArgs, TryNodeArgs, VerbArgs};
 use crate::basics::*;
@@ -18,7 +21,8 @@ pub(super) struct Turn {
     pub(super) is_always_tested: bool,
     pub(super) may_restart_runtime: bool,
     pub(super) tries_node_ports: bool,
-    pub(super) asked: Asked,
+    /// The steps that may change the node.
+    changes: Vec<StepId>,
     /// Steps that run at the same time wait for the same first test.
     pub(super) first_test: tokio::sync::Mutex<()>,
 }
@@ -36,8 +40,10 @@ pub(super) struct Asked {
     pub(super) static_pods: bool,
     /// The end of a service or a package.
     pub(super) fewer_programs: bool,
-    /// The words in the commands and files of the user.
-    pub(super) words: HashSet<String>,
+    /// The removal of a package, whose services kup does not know.
+    pub(super) fewer_packages: bool,
+    /// What the user's steps do.
+    pub(super) effects: Effects,
 }
 
 /// Returns the node group of which a step tests a new node.
@@ -63,39 +69,57 @@ pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
         }
     }
 
-    for step in plan.steps.iter().filter(|step| step.work.is_wanted() || step.maybe) {
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.work.is_wanted() || step.maybe) {
         if let Some(turn) = step.changed_node().and_then(|node| turns.get_mut(node)) {
-            turn.add(step);
+            turn.may_restart_runtime |=
+                step.is_custom() || Name::Kernel.is_in(&step.ensures) || step.has(Property::RestartsRuntime);
+            turn.changes.push(id);
         }
     }
     turns
 }
 
 impl Turn {
-    fn add(&mut self, step: &Step) {
-        self.may_restart_runtime |=
-            step.is_custom() || Name::Kernel.is_in(&step.ensures) || step.has(Property::RestartsRuntime);
+    /// Returns what the steps ask for, except for those that the run has `skipped`.
+    pub(super) fn asked(&self, plan: &Plan, playbook_dir: &Path, skipped: &BTreeSet<StepId>) -> Asked {
+        let mut asked = Asked::default();
+        for id in self.changes.iter().filter(|id| !skipped.contains(id)) {
+            asked.add(plan.step(*id), playbook_dir);
+        }
+        asked
+    }
+}
 
-        let asked = &mut self.asked;
-        asked.kubelet |= step.has(Property::ConfiguresKubelet);
-        asked.static_pods |= step.has(Property::WritesStaticPods);
-        asked.limits |= InstallRuntimeArgs::of_step(step).is_some_and(|install| !install.keeps_limits);
+impl Asked {
+    /// Returns whether a step makes a change to a mount, a port or another subject. An unknown binary counts if it names the
+    /// subject. The plan warns of this.
+    pub(super) fn has(&self, change: Change, subject: &str) -> bool {
+        self.effects.does_to(change, Some(subject)) != Answer::No
+    }
+
+    fn add(&mut self, step: &Step, playbook_dir: &Path) {
+        self.kubelet |= step.has(Property::ConfiguresKubelet);
+        self.static_pods |= step.has(Property::WritesStaticPods);
+        self.limits |= InstallRuntimeArgs::of_step(step).is_some_and(|install| !install.keeps_limits);
         if !step.is_custom() {
             return;
         }
 
-        asked.fewer_programs |=
+        let removes =
             step.kind == Kind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
+        self.fewer_programs |= removes;
+        self.fewer_packages |= removes && step.arg(Role::Service).is_none();
 
-        // The plan does not have the text of a script.
-        let is_script = step.arg(Role::Script).is_some();
-        for text in step.args.values().filter_map(Value::as_text) {
-            asked.kubelet |= is_script || text.contains("/kubelet");
-            asked.runtime |= is_script || text.contains("/etc/containerd");
-            asked.static_pods |=
-                text.contains("/etc/kubernetes/manifests") || text.contains("kubeadm init phase");
-            let words = text.split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c));
-            asked.words.extend(words.map(str::to_string));
-        }
+        let effects = local_files::effects(step, playbook_dir);
+        self.kubelet |= may_configure(step, &effects, Change::Kubelet) != Answer::No;
+        self.runtime |= may_configure(step, &effects, Change::Runtime) != Answer::No;
+        self.static_pods |= effects.does_to(Change::StaticPods, None) != Answer::No;
+        self.effects.append(effects);
     }
+}
+
+/// Returns whether a step gives the kubelet or the runtime new settings. Any unknown binary in a script may do so, but in a command
+/// line only one that names their files. The node test takes unknown for yes, and the plan says so.
+pub(super) fn may_configure(step: &Step, effects: &Effects, change: Change) -> Answer {
+    if step.arg(Role::Script).is_some() { effects.does(change) } else { effects.does_to(change, None) }
 }

@@ -210,7 +210,9 @@ fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (Before, Asked) {
     let notes = tester.notes();
     let baselines = if follows_soak { &notes.for_soak } else { &notes.before };
     let before = baselines.get(&node.name).cloned().unwrap_or_default();
-    let mut asked = tester.turns.get(&node.name).map(|turn| turn.asked.clone()).unwrap_or_default();
+    let turn = tester.turns.get(&node.name);
+    let mut asked =
+        turn.map(|turn| turn.asked(&tester.plan, &cx.playbook_dir, &notes.untaken)).unwrap_or_default();
 
     // The repair of a failed step often is a new setting.
     asked.kubelet |= before.may_be_edited;

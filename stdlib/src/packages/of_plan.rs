@@ -1,10 +1,14 @@
 //! Tries the `ensure packages` steps of a plan as dry runs, so that a mistyped or conflicting package stops the run before
 //! any drain. A step cannot check this itself, because the answer depends on the steps before it.
 
-use dsl::program::{Kind, Property, Role};
+use std::path::Path;
+
+use dsl::program::{Kind, Property};
 use engine::claim::Name;
+use engine::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
+use runtime::local_files;
 
 use super::Packages;
 use super::dry_run::{self, Refusal};
@@ -19,27 +23,8 @@ const AT_ONCE: usize = 32;
 /// The time for one step, which may include the download of an index.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The beginnings of the paths with the repositories, keys and settings of package managers.
-const SETTINGS: [&str; 6] =
-    ["/etc/apt", "/etc/dnf", "/etc/pki", "/etc/yum", "/etc/zypp", "/usr/share/keyrings"];
-
 /// Words in the names of packages that add a repository, such as `epel-release` and `cuda-keyring`.
 const REPOSITORY_WORDS: [&str; 5] = ["apt", "keyring", "release", "repo", "repos"];
-
-/// Commands that change neither repositories nor packages.
-const UNRELATED: [&str; 11] = [
-    "crictl",
-    "echo",
-    "kubectl",
-    "mkdir",
-    "modprobe",
-    "rmmod",
-    "sleep",
-    "swapoff",
-    "sysctl",
-    "systemctl",
-    "true",
-];
 
 /// The effects of the earlier steps on a node.
 #[derive(Clone, Default)]
@@ -64,7 +49,7 @@ pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Findi
         return Vec::new();
     }
 
-    let requests: Vec<(&str, Vec<Request>)> = requests(plan).into_iter().collect();
+    let requests: Vec<(&str, Vec<Request>)> = requests(plan, &cx.playbook_dir).into_iter().collect();
     let mut found: IndexMap<(&str, bool), (StepId, bool, Finding)> = IndexMap::new();
     for batch in requests.chunks(AT_ONCE) {
         let mut asks = Vec::new();
@@ -83,18 +68,19 @@ pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Findi
 }
 
 /// Returns the steps to try on each node, in their order.
-fn requests(plan: &Plan) -> IndexMap<&str, Vec<Request>> {
+fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Request>> {
     let mut requests: IndexMap<&str, Vec<Request>> = IndexMap::new();
     let mut nodes: IndexMap<&str, Earlier> = IndexMap::new();
     let mut has_local_command = false;
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.work.is_wanted()) {
+        let effects = local_files::effects(step, playbook_dir);
         let Some(node) = step.node.as_deref() else {
             // It may publish a package, or configure the nodes with another tool.
-            has_local_command |= is_unknown_command(step);
+            has_local_command |= !effects.only(&[Change::Files]);
             continue;
         };
         let earlier = nodes.entry(node).or_default();
-        earlier.is_unknown |= has_local_command || may_change_packages(step);
+        earlier.is_unknown |= has_local_command || may_change_packages(step, &effects);
         let Some(wanted) = EnsurePackagesArgs::of_step(step) else { continue };
 
         // The step itself reports an invalid name.
@@ -113,25 +99,18 @@ fn requests(plan: &Plan) -> IndexMap<&str, Vec<Request>> {
     requests
 }
 
-/// Returns whether a step may change repositories or packages in a way that kup cannot foresee.
-fn may_change_packages(step: &Step) -> bool {
-    if step.kind == Kind::File {
-        return step.written_file().is_none_or(|path| SETTINGS.iter().any(|start| path.starts_with(start)));
+/// Returns whether a step may change repositories or packages in a way that kup cannot foresee. An unknown binary may, so a
+/// missing package is then a warning that says so.
+fn may_change_packages(step: &Step, effects: &Effects) -> bool {
+    if EnsurePackagesArgs::is_of(step) {
+        return !step.later.is_empty();
     }
-    is_unknown_command(step)
+    [Change::Repositories, Change::Packages, Change::Holds]
+        .iter()
+        .any(|change| effects.does(*change) != Answer::No)
+        || (step.kind == Kind::File && step.written_file().is_none())
         || Name::Repository.is_in(&step.ensures)
         || step.has(Property::ChangesPackages)
-        || (EnsurePackagesArgs::is_of(step) && !step.later.is_empty())
-}
-
-/// Returns whether a step runs a script, or any command that is not [`UNRELATED`].
-fn is_unknown_command(step: &Step) -> bool {
-    if step.kind != Kind::Command {
-        return false;
-    }
-    let Some(line) = step.text_arg(Role::Command) else { return true };
-    let mut programs = line.split([';', '&', '|', '\n']).filter_map(|part| part.split_whitespace().next());
-    line.contains(['>', '(', '`']) || programs.any(|program| !UNRELATED.contains(&program))
 }
 
 /// Tries the steps of a node until one fails, because the later ones build on it.

@@ -2,6 +2,7 @@
 
 mod before_after;
 mod doubtful_results;
+mod effects;
 mod extensions;
 mod hooks;
 mod http_requests;

@@ -151,3 +151,42 @@ fn the_rest_of_the_batch_finishes_before_the_handler_rolls_back_a_worker() {
     assert!(shown.contains("kup rolled back only w1") && shown.contains("w2 done uncordon"), "{shown}");
     assert!(!shown.contains("cordoned by this run"), "{shown}");
 }
+
+#[test]
+fn a_restart_with_a_substitution_is_repeated() {
+    let kup = configure("a", "docker restart $(own-name --short)", WAIT);
+    assert_eq!(roll_back(&kup, 0), "s0/w1/write-file s0/w1/run-command s0/w1/wait-until");
+}
+
+#[test]
+fn a_script_is_repeated_if_it_waits_or_stops_and_sends_nothing() {
+    let post = r#"http_post("https://a.example/", "")"#;
+    for (script, policy, repeats, warns) in [
+        (r#"if node == () { wait("the storage", "1s"); }"#.to_string(), "", true, false),
+        (r#"if node == () { stop("degraded"); }"#.to_string(), "", true, false),
+        (format!("{post}; \"sent\""), "", false, false),
+        (format!("if !{post}.ok {{ stop(\"no ticket\"); }}"), "", false, true),
+        (format!("if !{post}.ok {{ wait(\"the query\", \"1s\"); }}"), "{ undo { ask } }", true, false),
+    ] {
+        let lanes = each("workers", &[FILE, &format!("ask {policy}")]);
+        let text = format!(
+            "playbook \"P\" {{ hosts \"a.example\" }}\ntask ask () script \"\"\"\n{script}\n\"\"\"\nstage s {{ {lanes} }}\n"
+        );
+        let kup = Kup::new().with("p.kup", text);
+        let shown = plan(&kup);
+        assert!(shown.contains("may be a notification") == warns && !shown.contains("K1012"), "{shown}");
+        kup.run(&format!("run p.kup --sim {SIM} --yes")).exits(0);
+        assert_eq!(roll_back(&kup, 0).contains("s/w1/ask"), repeats, "{script}");
+    }
+}
+
+#[test]
+fn a_wait_without_a_node_is_listed_or_repeated_on_request() {
+    let change = r#"run command "app upgrade" on=local { undo { run command "app rollback" on=local } }"#;
+    let wait = format!("{WAIT} on=local");
+    for (policy, repeats) in [(String::new(), false), (format!("{{ undo {{ {wait} }} }}"), true)] {
+        let kup = run(SIM, &[&format!("{change}\n{wait} {policy}")], 0);
+        assert_eq!(plan(&kup).contains("omit wait until"), !repeats);
+        assert_eq!(roll_back(&kup, 0).contains("wait-until"), repeats);
+    }
+}

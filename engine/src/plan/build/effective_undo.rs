@@ -4,20 +4,26 @@
 
 use std::collections::HashMap;
 
-use dsl::program::{Kind, Property, Role};
+use dsl::program::{Effect, Kind, Property, Role};
 use dsl::value::Value;
 
 use crate::claim::Name;
 use crate::plan::rollback::commands::reloads;
 use crate::plan::rollback::follows_restart_outside_nodes;
 use crate::plan::undo::{does_the_same, has_undo, is_users};
-use crate::plan::{Pairs, Plan, Step, StepId, Undo, UndoClaims, UndoStep, service};
+use crate::plan::{Pairs, Plan, ScriptGate, Step, StepId, Undo, UndoClaims, UndoStep, service};
 
 /// Adds these undos to a plan.
 pub(super) fn pass(plan: &mut Plan) {
     for id in plan.ids() {
-        if plan.step(id).arg(Role::Interval).is_some() && is_own_undo(plan.step(id)) {
-            plan.steps[id.0 as usize].undo = Undo::Nothing;
+        let step = &mut plan.steps[id.0 as usize];
+        let is_script = step.effect == Effect::Reads && plan.scripts.contains_key(&step.action);
+        // Unlike its undo, a script has the node of its lane.
+        let is_same_call = |undo: &UndoStep| undo.action == step.action && undo.args == step.args;
+        let is_repeated_script = is_script && matches!(step.undo.steps(), [undo] if is_same_call(undo));
+        if is_repeated_script || (step.arg(Role::Interval).is_some() && is_own_undo(step)) {
+            step.undo = Undo::Nothing;
+            step.script_gate = is_script.then_some(ScriptGate::Reads);
             plan.repeated_waits.insert(id);
         }
     }

@@ -413,6 +413,7 @@ impl<'p> Draft<'p> {
             timeout,
             retry,
             own_retry: place.policies.sets_retry(),
+            script_gate: None,
             undo,
             undo_after: Vec::new(),
             needs: claims.needs,

@@ -1,11 +1,14 @@
 //! Creates the hooks of a plan: one for the run, a stage or all steps, and one for each lane of a node.
 
+use std::collections::HashSet;
+
 use dsl::program::{self, HookSubject};
 use dsl::value::Value;
 
 use super::{Draft, Frame};
+use crate::effects::{Answer, Change, Effects};
 use crate::plan::placeholders::{mark, unmarked};
-use crate::plan::{Hook, ScopeId};
+use crate::plan::{Hook, Plan, ScopeId, Step};
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let program = draft.program;
@@ -18,7 +21,8 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             }
             HookSubject::Step | HookSubject::Attempt => add(draft, hook, None, None),
             HookSubject::Node => {
-                for id in draft.plan.scope_ids() {
+                let downloads = download_lanes(&draft.plan);
+                for id in draft.plan.scope_ids().filter(|id| !downloads.contains(id)) {
                     if let Some(node) = draft.plan.node_of(id).map(str::to_string) {
                         add(draft, hook, Some(id), Some(node));
                     }
@@ -26,6 +30,31 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             }
         }
     }
+}
+
+/// Returns the lanes that only download what a later lane of their node installs. The work on that node has not begun.
+fn download_lanes(plan: &Plan) -> HashSet<ScopeId> {
+    let mut downloads = HashSet::new();
+    let mut others = HashSet::new();
+    let mut changed_later = HashSet::new();
+    for step in plan.steps.iter().rev().filter(|step| step.can_change()) {
+        for (lane, node) in plan.around(step.scope).filter_map(|id| Some((id, plan.node_of(id)?))) {
+            if !only_downloads(step) {
+                others.insert(lane);
+                changed_later.insert(node);
+            } else if changed_later.contains(node) {
+                downloads.insert(lane);
+            }
+        }
+    }
+    &downloads - &others
+}
+
+fn only_downloads(step: &Step) -> bool {
+    let effects = Effects::of(step, None);
+    let is_users = effects.does(Change::Download) == Answer::Yes
+        && effects.only(&[Change::Download, Change::Repositories]);
+    step.only_downloads() || is_users
 }
 
 fn add(draft: &mut Draft<'_>, hook: &program::Hook, scope: Option<ScopeId>, node: Option<String>) {

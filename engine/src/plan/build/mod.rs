@@ -108,6 +108,7 @@ fn expand_all(
     draft.sum_up_effects();
 
     let partial_sets = draft.effects.partial_sets(program);
+    draft.plan.brackets.clone_from(&program.brackets);
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);
     let uses_batch_setting = !draft.has_own_batch;
@@ -546,12 +547,11 @@ impl<'p> Draft<'p> {
         let prefix = &self.plan.scope(place.prefix).key;
         let mut key = String::with_capacity(prefix.len() + 1 + name.len());
         key.push_str(prefix);
-        let is_allowed = |c: char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_' | ':');
         for part in place.file.into_iter().chain([name]) {
             if !key.is_empty() {
                 key.push('/');
             }
-            key.extend(part.chars().map(|c| if is_allowed(c) { c } else { '-' }));
+            key.extend(super::scope::key_part(part));
         }
         self.unique(key)
     }

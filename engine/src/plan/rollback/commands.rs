@@ -1,13 +1,15 @@
-//! Classifies the user's commands for a rollback, by their syntax tree. Stored plans of all versions contain their command lines, so
-//! the same code classifies them.
+//! Finds the user's commands that matter to a rollback. Stored plans of all versions contain their command lines, so the same code
+//! serves them.
 
 use std::collections::HashSet;
 
 use dsl::program::{Kind, Role};
+use dsl::value::Value;
 
+use crate::effects::{Answer, Change, Effects};
 use crate::plan::undo::saved_paths;
 use crate::plan::{Plan, Step, StepId, Undo};
-use crate::shell::{commands_in, name_of, syntax};
+use crate::shell::{commands_in, name_of};
 
 /// The directory with the static pods of kubeadm.
 pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests/";
@@ -32,10 +34,11 @@ impl Commands {
         let mut all = Commands::default();
         for (id, step) in plan.ids().zip(&plan.steps) {
             let line = step.text_arg(Role::Command);
-            if step.is_wait() && line.is_some_and(|line| expects_change(plan, id, line)) {
+            if step.is_wait() && expects_change(plan, id) {
                 all.expect_change.insert(id);
             }
-            if step.kind == Kind::Command && step.undo == Undo::Nothing && !line.is_some_and(loads_nothing) {
+            let has_no_undo = step.kind == Kind::Command && step.undo == Undo::Nothing;
+            if has_no_undo && !Effects::of(step, None).only(&[Change::Files]) {
                 all.may_reload.insert(id);
             }
             if !plan.needs_replay(id) {
@@ -58,92 +61,10 @@ impl Commands {
     }
 }
 
-/// The effect of a command. Of several commands, the greatest one counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
-    Reads,
-    /// It loads the current configuration, so it is safe to repeat.
-    Reloads,
-    /// It changes files, and loads nothing.
-    Writes,
-    Unknown,
-}
-
-/// Returns whether a command line only restarts or reloads, such as `nginx -t && systemctl reload nginx`.
+/// Returns whether a command line only restarts or reloads. An unknown binary is not safe to repeat, so the rollback omits and
+/// reports it.
 pub(in crate::plan) fn reloads(line: Option<&str>) -> bool {
-    line.is_some_and(|line| classes(line).into_iter().max() == Some(Class::Reloads))
-}
-
-fn loads_nothing(line: &str) -> bool {
-    classes(line).iter().all(|class| matches!(class, Class::Reads | Class::Writes))
-}
-
-fn classes(line: &str) -> Vec<Class> {
-    let commands = commands_in(line);
-    let mut found = Vec::new();
-    for (index, words) in commands.iter().enumerate() {
-        let is_restart = commands[index + 1..].iter().any(|later| starts_again(words, later))
-            || commands[..index].iter().any(|earlier| starts_again(earlier, words));
-        found.push(if is_restart { Class::Reloads } else { class(words) });
-    }
-    if generates_file(line) {
-        found.push(Class::Unknown);
-    }
-    found
-}
-
-/// Returns whether a line redirects output into a file, unless that is only the log of a restart.
-fn generates_file(line: &str) -> bool {
-    syntax::parse(line).iter().any(|part| {
-        let has_file = part.file.as_ref().is_some_and(|(path, _)| path != "/dev/null");
-        // `sh -c` has its redirections inside an argument.
-        let has_inner_file = part.words.iter().skip(1).any(|word| word.contains('>') && generates_file(word));
-        has_inner_file || (has_file && class(crate::shell::unwrapped(&part.words)) != Class::Reloads)
-    })
-}
-
-fn starts_again(stop: &[String], start: &[String]) -> bool {
-    let expected = stop.iter().map(|word| if word == "stop" { "start" } else { word.as_str() });
-    stop != start && expected.eq(start.iter().map(String::as_str))
-}
-
-fn class(words: &[String]) -> Class {
-    let Some((program, args)) = words.split_first() else { return Class::Reads };
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    let has = |verbs: &[&str]| args.iter().any(|arg| verbs.contains(arg));
-
-    match (name_of(program), args.as_slice()) {
-        (":" | "[" | "[[" | "test" | "true" | "false" | "set" | "cd" | "exit" | "sleep", _) => Class::Reads,
-        ("cat" | "date" | "echo" | "grep" | "logger" | "pgrep" | "pidof" | "printf", _) => Class::Reads,
-        ("chmod" | "chown" | "mkdir" | "rm" | "rmdir" | "touch", _) => Class::Writes,
-        ("cp" | "ln" | "mv" | "sed" | "tee", _) => Class::Unknown,
-        ("update-grub" | "grub2-mkconfig" | "update-initramfs" | "ldconfig", _) => Class::Reloads,
-        ("update-ca-certificates" | "update-ca-trust", _) => Class::Reloads,
-        ("sysctl", ["--system" | "-p", ..]) | ("netplan", ["apply"]) => Class::Reloads,
-        ("ssh", [.., line]) | (_, [.., "-c", line]) if line.contains(' ') => {
-            if reloads(Some(*line)) {
-                Class::Reloads
-            } else {
-                Class::Unknown
-            }
-        }
-        _ if has(&["restart", "try-restart", "reload-or-restart", "try-reload-or-restart"]) => Class::Reloads,
-        _ if has(&["reload", "daemon-reload", "daemon-reexec", "--reload", "--reload-rules", "-HUP"]) => {
-            Class::Reloads
-        }
-        (name, _) if is_restart_script(name) => Class::Reloads,
-        ("haproxy", ["-c", ..]) | (_, ["-t"]) => Class::Reads,
-        _ if has(&["status", "is-active", "configtest", "validate", "--check", "--test"]) => Class::Reads,
-        _ => Class::Unknown,
-    }
-}
-
-/// Released playbooks rely on names such as `restart-my-app.sh`. A name that negates the restart, or adds other work, is unclear.
-fn is_restart_script(name: &str) -> bool {
-    let unclear = ["no", "not", "without", "skip", "pre", "post", "before", "after", "and", "then"];
-    let words: Vec<&str> = name.split(['-', '_', '.']).collect();
-    (words.contains(&"restart") || words.contains(&"reload"))
-        && !words.iter().any(|word| unclear.contains(word))
+    line.is_some_and(|line| Effects::of_line(line).only_reload())
 }
 
 fn has_argument(line: &str, wanted: &[&str]) -> bool {
@@ -178,14 +99,17 @@ pub(in crate::plan) fn runs_file(line: &str, path: &str) -> bool {
     })
 }
 
-/// Returns whether a step mentions the directory of the static pods, or keeps a directory or a pattern that may cover it.
+/// Returns whether a step may edit a static pod, or keeps a directory or a pattern that may cover one. An unknown binary counts,
+/// because this only adds a wait.
 fn may_change_manifest(step: &Step) -> bool {
     let directory = MANIFESTS.trim_end_matches('/');
-    step.args.values().any(|value| value.to_string().contains(directory))
-        || saved_paths(step).iter().any(|prefix| directory.starts_with(*prefix))
+    Effects::of(step, None).does_to(Change::StaticPods, None) != Answer::No
+        || saved_paths(step).iter().any(|path| directory.starts_with(*path) || path.starts_with(directory))
 }
 
-fn expects_change(plan: &Plan, wait: StepId, line: &str) -> bool {
+fn expects_change(plan: &Plan, wait: StepId) -> bool {
+    let step = plan.step(wait);
+    let line = step.text_arg(Role::Command).unwrap_or_default();
     let mut commands = commands_in(line);
     // The argument of `ssh` or `jq` can contain the comparison.
     let inner: Vec<Vec<String>> = commands
@@ -195,6 +119,13 @@ fn expects_change(plan: &Plan, wait: StepId, line: &str) -> bool {
         .flat_map(|word| commands_in(word))
         .collect();
     commands.extend(inner);
+
+    // A Rhai script compares with its arguments, or with a literal.
+    if let Some(script) = plan.scripts.get(&step.action) {
+        let values = step.args.values().filter(|value| !matches!(value, Value::Node(_) | Value::None));
+        commands.extend(values.map(|value| vec!["==".to_string(), value.to_string()]));
+        commands.push(script.replace("!=", "==").split_whitespace().map(str::to_string).collect());
+    }
 
     for value in commands.iter().flat_map(|words| expected_values(words)) {
         let earlier = plan.steps_in_unit(wait).filter(|id| *id < wait && plan.owner(*id) == plan.owner(wait));
@@ -246,38 +177,4 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
 /// Returns a flag without its dashes, or a version without its `v`.
 fn bare(token: &str) -> &str {
     token.trim_start_matches(['-', 'v'])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::reloads;
-
-    #[test]
-    fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
-        for line in [
-            "sysctl --system >/dev/null 2>&1",
-            "nginx -t && systemctl reload nginx",
-            "update-grub",
-            "sudo systemctl stop app; sleep 2; sudo systemctl start app",
-            "kill -HUP $(cat /run/app.pid)",
-            "ssh lb 'sudo systemctl reload haproxy'",
-            "/opt/restart-app.sh > /var/log/restart",
-            "restart-my-app.sh",
-        ] {
-            assert!(reloads(Some(line)), "{line}");
-        }
-        for line in [
-            "rm -r /data && systemctl restart db",
-            "sysctl -w a=1",
-            "nginx -t",
-            "docker run --restart=always a",
-            "purge-cache-no-restart.sh",
-            "wipe-and-restart.sh",
-            "systemctl stop old && systemctl start new",
-            "sh -c 'echo a >> /etc/a && systemctl restart app'",
-            "migrate # then restart",
-        ] {
-            assert!(!reloads(Some(line)), "{line}");
-        }
-    }
 }

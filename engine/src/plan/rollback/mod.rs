@@ -124,6 +124,7 @@ impl Planner<'_> {
         let (executed, mut omitted): (Vec<_>, Vec<_>) =
             steps.into_iter().partition(|step| step.executed().is_some());
         omitted.extend(self.omitted_commands(undos));
+        omitted.extend(self.omitted_waits(undos));
         [self.with_drains(executed), omitted].concat()
     }
 

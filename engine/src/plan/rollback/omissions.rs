@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use dsl::law::Law;
 use dsl::program::Kind;
 
+use super::waits::is_users_check;
 use super::{Planner, RollbackStep, Undos};
 use crate::plan::triggers::results;
 use crate::plan::undo::does_the_same;
@@ -19,6 +20,10 @@ pub enum Omission {
     MayApplyChange,
     /// The wait may be unable to pass without the change.
     MayExpectChange,
+    /// The script waits or stops, but also sends POST requests.
+    MayNotify,
+    /// The wait follows a change that belongs to no node.
+    OutsideLanes,
     /// The wait is about a state that only the run has.
     ChecksRun,
     /// The wait is about all workers, and the others are not rolled back yet.
@@ -36,6 +41,8 @@ impl Omission {
             Omission::Allowed => "it has `allow no-undo`",
             Omission::MayApplyChange => "kup cannot tell whether it is safe to run again",
             Omission::MayExpectChange => "kup cannot tell whether it checks health or the change itself",
+            Omission::MayNotify => "it sends a POST request, so it may be a notification",
+            Omission::OutsideLanes => "it belongs to no node, so only its own `undo` would repeat it",
             Omission::ChecksRun => "it checks the change itself",
             Omission::ChecksCluster => "it checks the whole cluster",
             Omission::NeverPassed => "it never passed in the run",
@@ -49,7 +56,7 @@ impl Omission {
         if self == Omission::MayApplyChange {
             return Some(format!("if it loads an earlier change, replace `allow no-undo` with {undo}"));
         }
-        (self == Omission::MayExpectChange)
+        matches!(self, Omission::MayExpectChange | Omission::MayNotify)
             .then(|| format!("to repeat it, add {undo}; otherwise add `allow no-undo \"reason\"`"))
     }
 
@@ -61,12 +68,32 @@ impl Omission {
                 "`{text}` has no undo; if it loads a restored file, run it again after the rollback"
             ));
         }
-        (self == Omission::MayExpectChange)
+        matches!(self, Omission::MayExpectChange | Omission::MayNotify)
             .then(|| format!("the rollback omits `{text}`; if it checks health, run it manually"))
     }
 }
 
 impl Planner<'_> {
+    /// Returns the user's waits that directly follow an undone change without a node. No round has considered them.
+    pub(super) fn omitted_waits(&self, undos: &Undos) -> Vec<RollbackStep> {
+        let plan = self.plan;
+        let mut omitted = Vec::new();
+        for id in plan.ids().filter(|id| undos.open.contains(id) && plan.owner(*id).is_none()) {
+            if !plan.needs_replay(id) || !plan.step(id).undo_after.is_empty() {
+                continue;
+            }
+            let later = plan.steps_beside(id).filter(|later| *later > id);
+            for wait in later.take_while(|later| !plan.step(*later).can_change()) {
+                let step = plan.step(wait);
+                let is_open = step.is_wait() && is_users_check(step) && !plan.repeated_waits.contains(&wait);
+                if is_open && plan.owner(wait).is_none() && self.progress.of_step(wait).has_passed {
+                    omitted.push(RollbackStep::Omit(wait, Omission::OutsideLanes));
+                }
+            }
+        }
+        omitted
+    }
+
     /// Returns the commands without an undo that have run.
     pub(super) fn omitted_commands(&self, undos: &Undos) -> Vec<RollbackStep> {
         let plan = self.plan;

@@ -36,9 +36,11 @@ impl Replays {
         }
 
         let node = plan.owner(id);
-        if !plan.needs_replay(id) || (node.is_none() && plan.step(id).undo_after.is_empty()) {
+        if !plan.needs_replay(id) {
             return;
         }
+        // Without a node, the undo of a change may remove what its waits look for, unless the playbook asks for them.
+        let needs_request = node.is_none() && plan.step(id).undo_after.is_empty();
         for later in plan.steps_beside(id).filter(|later| *later > id) {
             let step = plan.step(later);
             // Without a node, only the waits right after a restart are known to be about it.
@@ -48,6 +50,7 @@ impl Replays {
             let is_in_other_lane = plan.rollback_unit(later) != plan.rollback_unit(id)
                 && plan.common_scope(id, later).is_some_and(|scope| plan.lanes(scope).is_some());
             if step.is_wait()
+                && (!needs_request || plan.repeated_waits.contains(&later))
                 && !is_in_other_lane
                 && plan.owner(later).is_none_or(|owner| Some(owner) == node)
             {

@@ -5,7 +5,7 @@ use dsl::law::Law;
 use dsl::program::{Kind, Property, Role};
 
 use super::{Lines, Omission, Planner, Replays, RollbackStep};
-use crate::plan::{Plan, StepId};
+use crate::plan::{Plan, ScriptGate, Step, StepId};
 
 impl Planner<'_> {
     /// Puts the waits between some undos, and adds all of them to `replays`.
@@ -106,8 +106,7 @@ impl Planner<'_> {
 
         let is_requested = plan.repeated_waits.contains(&wait);
         // kup's own waits may cover workers that are not rolled back yet.
-        let is_about_restart =
-            node.is_none() && (step.kind == Kind::Query || step.has(Property::AwaitsRollout));
+        let is_about_restart = node.is_none() && (is_users_check(step) || step.has(Property::AwaitsRollout));
         if plan.owner(wait).is_none() && !self.is_server(node) && !is_about_restart && !is_requested {
             return Some(Omission::ChecksCluster);
         }
@@ -145,7 +144,7 @@ impl Planner<'_> {
         omission
     }
 
-    /// Returns why a wait with the user's command may be unable to pass after the undo.
+    /// Returns why a wait with the user's command or script may be unable to pass after the undo.
     fn omission_of_command(&self, wait: StepId, node: Option<&str>) -> Option<Omission> {
         let plan = self.plan;
         let step = plan.step(wait);
@@ -162,11 +161,15 @@ impl Planner<'_> {
         // A wait between a stop and a start, for example, expects a state that does not last.
         let is_temporary = self.pairs_around(wait).iter().any(|pair| Some(&pair.start) == earlier.last());
         let has_later_wait = later.first().is_some_and(|change| {
-            node.is_some() && own.iter().any(|id| id > change && plan.step(*id).kind == step.kind)
+            node.is_some() && own.iter().any(|id| id > change && is_users_check(plan.step(*id)))
         });
-        let polls = step.arg(Role::Interval).is_some();
+        let polls = step.arg(Role::Interval).is_some() || step.script_gate.is_some();
         if is_temporary || has_later_wait || (!polls && !self.is_server(node)) {
             return Some(Omission::ChecksRun);
+        }
+
+        if step.script_gate == Some(ScriptGate::Posts) {
+            return Some(Omission::MayNotify);
         }
 
         // On a drained worker, the node test shows its health.
@@ -210,6 +213,10 @@ impl Planner<'_> {
             || later.iter().any(|other| plan.step(*other).kind == Kind::Soak);
         may_restart && !later.iter().any(|wait| plan.step(*wait).is_wait() && self.repeats_wait(*wait, node))
     }
+}
+
+pub(super) fn is_users_check(step: &Step) -> bool {
+    step.kind == Kind::Query || step.script_gate.is_some()
 }
 
 /// Returns whether a wait follows a restart outside the lanes of nodes, such as that of a namespace's pods.

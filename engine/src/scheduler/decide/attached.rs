@@ -94,6 +94,22 @@ impl Scheduler {
         unfinished
     }
 
+    /// Returns the playbook's own temporary changes that are still in place, each with a step that would end it.
+    pub fn switched_off(&self) -> Vec<(StepId, StepId)> {
+        let mut open = Vec::new();
+        if !self.plan.ids().any(|id| self.plan.step(id).is_custom() || self.plan.needs_replay(id)) {
+            return open;
+        }
+        for (start, ends) in self.plan.temporary_changes() {
+            if self.is_change_in_place(start) {
+                open.extend(
+                    ends.into_iter().filter(|end| self.is_work_missing(*end)).map(|end| (start, end)),
+                );
+            }
+        }
+        open
+    }
+
     /// Returns whether a step has begun a change that was not undone.
     fn is_change_in_place(&self, id: StepId) -> bool {
         let record = self.state.step(id);

@@ -199,6 +199,7 @@ fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
         timeout: 60_000,
         retry: Retry { times: 0, min: 100, max: 1_000 },
         own_retry: false,
+        script_gate: None,
         undo_after: Vec::new(),
         undo: Undo::Itself,
         needs: vec![],

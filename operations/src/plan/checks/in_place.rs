@@ -26,7 +26,7 @@ pub(crate) fn is_set(plan: &Plan) -> bool {
 /// Proposes the setting for a plan that only patches Kubernetes. Otherwise the text is empty.
 pub(super) fn alternative(planned: &Planned) -> &'static str {
     let plan = &planned.plan;
-    let Some(Value::Version(target)) = plan.params.get("target") else { return "" };
+    let Some(target) = plan.target() else { return "" };
     let mut kubelets = planned.session.inventory.nodes.values().filter_map(|node| node.kubelet.as_ref());
     let is_patch = kubelets.all(|kubelet| kubelet.minor() == target.minor() && kubelet <= target);
     let needs_drain =

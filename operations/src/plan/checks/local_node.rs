@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use dsl::program::Kind;
 use engine::claim::Name;
+use engine::effects::{Answer, Change};
 use engine::plan::Step;
+use runtime::local_files;
 
-use crate::plan::own_commands::OwnCommands;
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
 
@@ -39,7 +39,6 @@ pub(super) fn warning(planned: &Planned) -> Vec<Reason> {
 fn reboots(planned: &Planned) -> impl Iterator<Item = &Step> {
     planned.plan.steps.iter().filter(|step| step.changes()).filter(|step| {
         Name::Kernel.is_in(&step.ensures)
-            || (step.kind == Kind::Command
-                && OwnCommands::of(step, &planned.session.playbook_dir).stop_their_node())
+            || local_files::effects(step, &planned.session.playbook_dir).does(Change::Reboot) == Answer::Yes
     })
 }

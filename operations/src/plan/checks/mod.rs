@@ -21,6 +21,7 @@ mod repeats;
 mod rollback;
 pub mod snapshots;
 mod steps;
+mod stopped_runs;
 pub(super) mod symptoms;
 
 use self::repeats::Reported;

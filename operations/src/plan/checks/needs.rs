@@ -1,18 +1,16 @@
 //! Checks what the steps of a plan need, also if its playbook has no check for it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use dsl::program::Kind;
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use runtime::session::Session;
 use stdlib::preflight::of_plan::{self, Found};
 
-use super::drains;
 use super::repeats::Reported;
-use crate::options::GlobalOptions;
-use crate::plan::own_commands::OwnCommands;
+use super::{drains, stopped_runs};
+use crate::Context;
+use crate::options::RunOptions;
 use crate::plan::planning::Planned;
 
 type Failed = Vec<(StepId, Failure)>;
@@ -25,28 +23,21 @@ pub(crate) async fn check(
     fails_now: &Failed,
     risks: &mut Failed,
 ) {
-    // Find out what each command of the user does on its node.
-    let mut work_of_commands = HashMap::new();
-    for (id, step) in plan.ids().zip(&plan.steps) {
-        if step.kind == Kind::Command && step.node.is_some() && step.work.is_wanted() {
-            work_of_commands.insert(id, OwnCommands::of(step, &session.playbook_dir).work());
-        }
-    }
-
-    let found = of_plan::check(plan, session.for_probes(), &work_of_commands).await;
+    let found = of_plan::check(plan, session.for_probes()).await;
     add(found, plan, blockers, fails_now, risks);
 }
 
-/// Does the same for the findings that depend on the forecast.
-pub(crate) async fn check_forecast(planned: &mut Planned, options: &GlobalOptions) {
+/// Does the same for the findings that depend on the forecast or on stored runs.
+pub(crate) async fn check_forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     let mut found = drains::certain_failures(planned);
+    found.extend(stopped_runs::findings(cx, args, planned));
     if let Some(times) = &planned.times {
         found.extend(
             of_plan::certificates::check(&planned.plan, planned.session.for_probes(), &times.starts).await,
         );
     }
     for Found { finding, .. } in &mut found {
-        finding.hint = options.complete_advice(&finding.hint);
+        finding.hint = cx.global.complete_advice(&finding.hint);
     }
 
     if !found.is_empty() {

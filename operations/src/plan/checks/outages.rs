@@ -5,11 +5,18 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use dsl::program::Kind;
+use engine::effects::{Answer, Change};
 use engine::plan::{Plan, Step};
+use runtime::local_files;
 
-use crate::plan::own_commands::{Answer, OwnCommands};
 use crate::plan::planning::Planned;
 use crate::plan::reasons::{Reason, Topic};
+
+/// The changes that interrupt no service.
+const HARMLESS: &[Change] = {
+    use Change::*;
+    &[Files, Content, Reload, Start, Enable, Disable, HugePages, Repositories, Download, Holds, Harmless]
+};
 
 /// Returns a warning for each line of the playbook that runs such a command on nodes that are not drained. The certain ones come
 /// first.
@@ -39,7 +46,10 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, Rea
         return None;
     }
 
-    let answer = OwnCommands::of(step, playbook_dir).interrupt_a_service();
+    // An unknown binary gets a milder warning. So does a package, whose scripts can restart its service.
+    let effects = local_files::effects(step, playbook_dir);
+    let doubt = if effects.only(HARMLESS) { Answer::No } else { Answer::Unknown };
+    let answer = effects.does(Change::Interrupt).max(doubt);
     let danger = match answer {
         Answer::No => return None,
         Answer::Unknown => {

@@ -21,7 +21,6 @@ pub use self::new_run::{check_new_plan, kept_options};
 use crate::Context;
 use crate::environment::Environment;
 use crate::options::RunOptions;
-use crate::options::sim::{OF_RUN, first_run};
 use crate::options::stored::{StoredOptions, has_playbook_of};
 use crate::plan::request::RunRequest;
 use crate::record::later_runs::{Direction, LaterRuns, counts, successor};
@@ -77,13 +76,7 @@ pub fn abort_command(saved: &RunRecord) -> String {
 
 /// Returns the runs that could continue, on all real clusters or on the simulated cluster of a command.
 fn unfinished(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
-    let of_run = |sim: &str| first_run(&RunRecord::open(cx, Some(sim.strip_prefix(OF_RUN)?)).ok()?.folder);
-    let simulation = args.sim.as_deref().and_then(of_run);
-    if args.sim.is_some() && simulation.is_none() {
-        return Vec::new();
-    }
-
-    let mut runs = open_runs::not_over(cx, simulation.as_deref(), None);
+    let mut runs = open_runs::for_command(cx, args);
     // The cluster lock protects a run that is executing.
     runs.retain(|saved| {
         is_idle(saved) && (saved.state().can_go_forward() || is_rolling_back_on_request(saved))

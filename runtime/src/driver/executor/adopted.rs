@@ -7,7 +7,7 @@ use engine::problem::{Advice, Failure, Remedy};
 use engine::scheduler::{Adopted, AdoptedUndos, Call};
 
 use super::{Executor, Job, guarded};
-use crate::action::Check;
+use crate::action::{Check, lost_undos};
 use crate::driver::script_context::ScriptContext;
 use crate::step_warnings::warn_in_step;
 
@@ -146,6 +146,10 @@ impl Executor {
             self.forget_change(adopted.step, adopted.change.order()).await;
             if let Some(warning) = &adopted.warning {
                 warn_in_step(warning.clone());
+            }
+            if let Some(lost) = lost_undos(&adopted.change, self.plan.step(adopted.step)) {
+                let run = &adopted.change.run;
+                warn_in_step(format!("the command of run {run} also had the undo {lost}; run that by hand"));
             }
         }
     }

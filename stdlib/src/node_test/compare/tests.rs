@@ -125,8 +125,8 @@ fn only_shows_a_harmless_change() {
 
 #[test]
 fn a_change_that_the_playbook_asks_for_is_no_loss() {
-    let words = ["umount", "/data"].map(String::from).into();
-    let asked = Asked { kubelet: true, runtime: true, static_pods: true, words, ..Asked::default() };
+    let effects = effects::Effects::of_line("umount /data");
+    let asked = Asked { kubelet: true, runtime: true, static_pods: true, effects, ..Asked::default() };
     let before = "resource pods 110\nport 2381 etcd\nmount /data xfs\nruntime config_path own";
     let (losses, differences) = compared(before, "resource pods 50\nport\nmount\nruntime", &asked);
     assert_eq!((losses.len(), differences.len()), (0, 4));

@@ -1,11 +1,13 @@
 //! Finds the certificates that expire before `kubeadm upgrade` can renew them, for example while the run waits for its window.
 
+use engine::effects::{Answer, Change};
 use engine::plan::{Plan, StepId};
 use indexmap::IndexMap;
+use runtime::local_files;
 use runtime::session::Session;
 
-use super::{Found, context, is_inevitable, merge};
-use crate::finding::CERTIFICATE_EXPIRY;
+use super::{Found, context, merge, note_doubt};
+use crate::finding::{CERTIFICATE_EXPIRY, is_renewal};
 use crate::host::together;
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate::SOON;
@@ -63,7 +65,13 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: 
         (external, Advice::from("renew the certificates with your external CA first")),
         (found.certificate_authorities, Advice::from(AUTHORITY)),
     ];
-    let is_renewed_earlier = plan.ids().any(|id| id < step && plan.step(id).text.contains("certs renew"));
+
+    // Any unknown binary may renew them, also one that runs on another host. The finding then says so.
+    let mut renewal = (Answer::No, String::new());
+    for earlier in plan.steps[..step.0 as usize].iter().filter(|earlier| earlier.changes()) {
+        let answer = local_files::effects(earlier, &cx.playbook_dir).does(Change::Certificates);
+        renewal = renewal.max((if is_renewal(earlier) { Answer::Yes } else { answer }, earlier.short_text()));
+    }
 
     let mut all = Vec::new();
     for (certificates, hint) in groups {
@@ -72,12 +80,16 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: 
         let soon = Certificates::first(certificates.iter().filter(|one| !one.lasts(wait + SOON)));
         let Some(first) = fatal.or(soon) else { continue };
 
-        let refuses = fatal.is_some() && !is_renewed_earlier && is_inevitable(plan, step);
+        let refuses = fatal.is_some() && renewal.0 == Answer::No && !plan.step(step).maybe;
         let mut text = format!("the certificate {}", first.remaining());
         if refuses && first.lasts(Duration::ZERO) {
             text += ", before the upgrade reaches this node";
         }
-        all.push(Found { step, refuses, finding: CERTIFICATE_EXPIRY.on(&node.name, text).with_hint(hint) });
+        let mut finding = CERTIFICATE_EXPIRY.on(&node.name, text).with_hint(hint);
+        if let (Some(_), (Answer::Unknown, earlier)) = (fatal, &renewal) {
+            note_doubt(&mut finding, earlier);
+        }
+        all.push(Found { step, refuses, finding });
     }
     all
 }

@@ -2,15 +2,15 @@
 //! for a Service only while it can renew a Lease, so the Service can become unreachable although all its pods run.
 //! <https://github.com/cilium/cilium/issues/40735>
 
-use std::collections::HashMap;
-
 use dsl::program::Effect;
+use engine::effects::{Answer, Change};
 use engine::law::kept_out;
-use engine::plan::{Plan, Step, StepId};
+use engine::plan::{Plan, Step};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ListParams;
+use runtime::local_files;
 
-use super::{Found, OwnWork};
+use super::Found;
 use crate::checks::MOST_NAMED;
 use crate::finding::SINGLE_POINT;
 use crate::verb::*;
@@ -19,12 +19,12 @@ use crate::verb::*;
 const CLASS: &str = "io.cilium/l2-announcer";
 
 /// Returns the warning, with the first step that can restart the only API server.
-pub(super) async fn warning(cx: &Context, plan: &Plan, own: &HashMap<StepId, OwnWork>) -> Option<Found> {
+pub(super) async fn warning(cx: &Context, plan: &Plan) -> Option<Found> {
     let kube = cx.ports.kube.as_ref()?;
     let servers: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.control_plane).collect();
     let [server] = servers.as_slice() else { return None };
     let mut steps = plan.ids().zip(&plan.steps);
-    let (step, _) = steps.find(|(id, step)| restarts(step, own.get(id), &server.name))?;
+    let (step, _) = steps.find(|(_, step)| restarts(cx, step, &server.name))?;
 
     let finding = match retried(&cx.ports, || announced_services(kube)).await {
         Ok(services) => outage(&services?),
@@ -34,10 +34,10 @@ pub(super) async fn warning(cx: &Context, plan: &Plan, own: &HashMap<StepId, Own
 }
 
 /// Returns whether a step can restart the API server of a node. A drain leaves it running.
-fn restarts(step: &Step, own: Option<&OwnWork>, node: &str) -> bool {
+fn restarts(cx: &Context, step: &Step, node: &str) -> bool {
     let disrupts = step.effect == Effect::DisruptsNode && kept_out(step).is_none();
-    let reboots = own.is_some_and(|work| work.reboots);
-    step.node.as_deref() == Some(node) && step.work.is_wanted() && (disrupts || reboots)
+    let reboots = || local_files::effects(step, &cx.playbook_dir).does(Change::Reboot) == Answer::Yes;
+    step.node.as_deref() == Some(node) && step.work.is_wanted() && (disrupts || reboots())
 }
 
 fn outage(services: &str) -> Finding {

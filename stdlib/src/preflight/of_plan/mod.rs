@@ -2,14 +2,16 @@
 //! come back after a reboot or a restart, `os upgrade` needs holds, and new pods must be admitted. They also
 //! say what the test of a node will leave out.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use dsl::program::{Effect, Kind, Property, Role};
 use engine::claim::Name;
 use engine::component::versioned;
+use engine::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
+use runtime::local_files;
 use runtime::session::Session;
 
 use crate::applications::pre_cordon::admission_tests;
@@ -32,18 +34,9 @@ mod excluded_kubelets;
 mod l2_announcements;
 pub(super) mod start;
 mod swap;
-mod unfinished_runs;
+pub mod unfinished_runs;
 
-/// What a command or a script of the user does on its node.
-#[derive(Default)]
-pub struct OwnWork {
-    /// Whether it stops the node, which then has to boot.
-    pub reboots: bool,
-    /// The units that it starts or restarts, without `.service`.
-    pub started_units: Vec<String>,
-    /// Its words, which show what it can repair.
-    pub text: String,
-}
+pub use crate::node_test::relaxed::notes as relaxed_tests;
 
 /// A finding, with the first step that it concerns.
 pub struct Found {
@@ -68,25 +61,26 @@ struct Turn {
     os_upgrade: Option<StepId>,
     /// Whether the node has another package repository by then.
     changes_repository: bool,
-    /// The commands and the files of the earlier steps, in lowercase.
-    earlier: String,
+    /// What the user's steps do until the node boots.
+    earlier: Effects,
+    /// Whether one of kup's verbs replaces the kubelet's configuration.
+    configures_kubelet: bool,
+    /// Whether the plan's new settings for all kubelets decide about swap.
+    configures_swap: bool,
 }
 
-/// The folder in which kubeadm writes the configuration of a kubelet.
-const KUBELET_FOLDER: &str = "/var/lib/kubelet";
-
-/// Checks a plan. `own` has the work of the user's commands. The session must be that for probes.
+/// Checks a plan. The session must be that for probes.
 #[runtime::boxed]
-pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>) -> Vec<Found> {
+pub async fn check(plan: &Plan, session: Session) -> Vec<Found> {
     let cx = context(session);
-    let uploaded = uploaded_settings(&cx, plan).await;
+    let configures_swap = uploads_swap_setting(&cx, plan).await;
 
     let mut asks = Vec::new();
     let mut reboots = Vec::new();
-    for (name, mut turn) in turns(plan, &cx.inventory, own) {
+    for (name, mut turn) in turns(&cx, plan) {
         let Some(node) = cx.inventory.nodes.get(name) else { continue };
         if Host::named(&cx, node).has_systemd() {
-            turn.earlier += &uploaded;
+            turn.configures_swap = configures_swap;
             if turn.boots && node.ready {
                 reboots.extend(turn.restart.map(|step| (step, node)));
             }
@@ -107,13 +101,14 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(excluded_kubelets::check(&cx, plan).await);
-    all.extend(l2_announcements::warning(&cx, plan, own).await);
+    all.extend(l2_announcements::warning(&cx, plan).await);
     all.extend(refused_pods(&cx, plan).await);
     all.extend(bypass::check(&cx, plan).await);
     for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
         all.push(Found { step, refuses, finding });
     }
-    for (step, finding) in node_test::of_plan::warnings(&cx, plan).await {
+    let untested = node_test::of_plan::warnings(&cx, plan).await;
+    for (step, finding) in untested.into_iter().chain(node_test::relaxed::warnings(&cx, plan).await) {
         all.push(Found { step, refuses: false, finding });
     }
     all
@@ -183,13 +178,9 @@ fn runtime_left_out(plan: &Plan, inventory: &Inventory) -> Option<Found> {
 }
 
 /// Returns what the steps with work do with each node.
-fn turns<'p>(
-    plan: &'p Plan,
-    inventory: &Inventory,
-    own: &HashMap<StepId, OwnWork>,
-) -> IndexMap<&'p str, Turn> {
+fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Turn> {
+    let inventory = &cx.inventory;
     let mut turns: IndexMap<&str, Turn> = IndexMap::new();
-    let no_work = OwnWork::default();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.touches_cluster()) {
         let Some(name) = node_of(step) else { continue };
         let Some(node) = inventory.nodes.get(name) else { continue };
@@ -199,24 +190,24 @@ fn turns<'p>(
             continue;
         }
 
-        let work = own.get(&id).unwrap_or(&no_work);
         // Only the verb that disrupts its node also restarts the kubelet.
         let writes_settings = step.has(Property::ConfiguresKubelet) && step.effect == Effect::DisruptsNode;
-        let file = step.written_file().unwrap_or_default();
-        let has_own_text = !work.text.is_empty() || !file.is_empty();
-        if has_own_text && !turn.boots {
-            turn.earlier += &format!(" {} {file}", work.text).to_lowercase();
-        }
-        if writes_settings || Name::KubeletConfigured.is_in(&step.ensures) {
-            turn.earlier += KUBELET_FOLDER;
-        }
+        turn.configures_kubelet |= writes_settings || Name::KubeletConfigured.is_in(&step.ensures);
 
-        let starts = |units: &[&str]| work.started_units.iter().any(|unit| units.contains(&unit.as_str()));
-        let boots = work.reboots || Name::Kernel.is_in(&step.ensures);
+        // An unknown binary does not count as a restart, or each script would get these checks.
+        let effects = local_files::effects(step, &cx.playbook_dir);
+        let starts = |units: &[&str]| {
+            step.kind == Kind::Command
+                && units.iter().any(|unit| effects.does_to(Change::Start, Some(unit)) == Answer::Yes)
+        };
+        let boots = effects.does(Change::Reboot) == Answer::Yes || Name::Kernel.is_in(&step.ensures);
         let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
         let starts_runtime = boots || restarts_runtime || starts(&runtimes::units(node));
         let starts_kubelet =
             writes_settings || starts(&["kubelet"]) || Name::KubeletRestarted.is_in(&step.ensures);
+        if !turn.boots {
+            turn.earlier.append(effects);
+        }
         turn.boots |= boots;
         turn.starts_runtime |= starts_runtime;
         if starts_runtime || starts_kubelet {
@@ -244,15 +235,15 @@ fn changes_minor(step: &Step, node: &Node) -> bool {
     Name::Repository.is_in(&step.ensures) && minor != node.kubelet.as_ref().map(Version::minor)
 }
 
-/// Returns the new settings that the plan gives to all kubelets, in lowercase.
-async fn uploaded_settings(cx: &Context, plan: &Plan) -> String {
+/// Returns whether the new settings that the plan gives to all kubelets have `failSwapOn`.
+async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
     let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(Role::KubeletConfiguration)) else {
-        return String::new();
+        return false;
     };
     // The step itself reports a file that it cannot read.
-    let Ok(path) = engine::local_path(&cx.playbook_dir, file) else { return String::new() };
+    let Ok(path) = engine::local_path(&cx.playbook_dir, file) else { return false };
     let text = document::read(cx, &path.display().to_string()).await;
-    text.ok().flatten().unwrap_or_default().to_lowercase()
+    text.ok().flatten().is_some_and(|settings| settings.contains("failSwapOn"))
 }
 
 async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<Found> {
@@ -273,10 +264,11 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<F
             let text = format!("kup cannot check {subject}: {}", failure.message);
             Findings { warnings: vec![nameless(text).with_hint(failure.hint)], ..Findings::default() }
         });
-        for finding in findings.named {
+        for mut finding in findings.named {
             // A node that is down has nothing to lose, and the plan may be its repair.
             let works = node.ready || node.outside_cluster;
-            all.push(Found { step, refuses: works && !may_repair(&turn.earlier, &finding), finding });
+            let refuses = works && !may_repair(&turn, node, &mut finding);
+            all.push(Found { step, refuses, finding });
         }
         all.extend(findings.warnings.into_iter().map(|finding| Found { step, refuses: false, finding }));
     }
@@ -316,16 +308,43 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
     Ok(findings)
 }
 
-/// Returns whether the earlier steps are about the subject of a finding. kup cannot tell whether they succeed, so it only warns.
-fn may_repair(earlier: &str, finding: &Finding) -> bool {
-    let subjects: [(_, &[&str]); 5] = [
-        (SWAP, &["swap", "fstab"]),
-        (NOT_ENABLED, &["systemctl enable", "systemctl unmask"]),
-        (BROKEN_CONFIGURATION, &[KUBELET_FOLDER, "/etc/containerd"]),
-        (LOST_AT_BOOT, &["fstab", "mkfs"]),
-        (UNHELD_PACKAGES, &["apt-mark hold", "versionlock", "exclude"]),
+/// Returns whether the plan makes a change that can repair a finding. kup cannot tell whether it succeeds, so it only warns.
+fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
+    if (turn.configures_swap && SWAP.is(finding))
+        || (turn.configures_kubelet && BROKEN_CONFIGURATION.is(finding))
+    {
+        return true;
+    }
+
+    let mut repairs = vec![
+        (SWAP, Change::Swap, None),
+        (BROKEN_CONFIGURATION, Change::Kubelet, None),
+        (BROKEN_CONFIGURATION, Change::Runtime, None),
+        (LOST_AT_BOOT, Change::Disks, None),
+        (UNHELD_PACKAGES, Change::Holds, None),
+        (NOT_ENABLED, Change::Enable, Some("kubelet")),
     ];
-    subjects.iter().any(|(kind, words)| kind.is(finding) && words.iter().any(|word| earlier.contains(word)))
+    repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
+    if turn.boots {
+        repairs.push((SWAP, Change::SwapAtBoot, None));
+    }
+
+    repairs.retain(|(kind, ..)| kind.is(finding));
+    let best = repairs.iter().max_by_key(|(_, change, subject)| turn.earlier.does_to(*change, *subject));
+    let Some(&(_, change, subject)) = best else { return false };
+    let Some(command) = turn.earlier.cause(change, subject) else { return false };
+    if turn.earlier.does_to(change, subject) == Answer::Unknown {
+        note_doubt(finding, command.binary());
+    } else {
+        finding.hint = Advice::from("an earlier step should fix this");
+    }
+    true
+}
+
+/// Says that a finding is only a warning because of an unknown binary.
+fn note_doubt(finding: &mut Finding, binary: &str) {
+    let doubt = format!("; this is only a warning, because kup does not know whether `{binary}` fixes it");
+    finding.text += &failure::printable(&doubt);
 }
 
 /// Adds a finding. Equal ones of several nodes become one.

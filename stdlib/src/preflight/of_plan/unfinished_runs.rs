@@ -1,13 +1,13 @@
-//! Finds what a corrected playbook would miss after an abort: pending changes that no step adopts, and a node that would return
-//! to service without its checks.
+//! Finds what a corrected playbook would miss after an abort: pending changes that no step adopts, the undo of a replaced command,
+//! and a node that would return to service without its checks.
 
 use dsl::printed::printable;
 use dsl::program::Kind;
 use engine::check::UnfinishedChange;
 use engine::component::versioned;
-use engine::plan::{Plan, StepId, Trigger, Work, service};
+use engine::plan::{Plan, Step, StepId, Trigger, Work, service};
 use indexmap::IndexMap;
-use runtime::action::{PendingChanges, parse_record};
+use runtime::action::{PendingChanges, lost_undos, parse_record};
 
 use super::Found;
 use crate::commands::pending_changes::{self, Records};
@@ -46,10 +46,10 @@ fn uses_host(plan: &Plan, id: StepId) -> bool {
 async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec<Found> {
     let name = &node.name;
     let mut all = Vec::new();
-    let mut left = Vec::new();
+    let mut pending = Vec::new();
     if uses_host(plan, step) {
-        match retried(&cx.ports, || not_adopted(cx, plan, node)).await {
-            Ok(changes) => left = changes,
+        match retried(&cx.ports, || read_pending(cx, plan, node)).await {
+            Ok(changes) => pending = changes,
             Err(failure) => {
                 let finding = nameless(format!("kup cannot check for pending changes: {}", failure.message));
                 all.push(Found { step, refuses: false, finding });
@@ -57,7 +57,15 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec
         }
     }
 
-    for (record, UnfinishedChange { run, key, paths, .. }) in &left {
+    for Pending { record, adopter, change } in &pending {
+        let UnfinishedChange { run, key, paths, .. } = change;
+        if let Some(adopter) = adopter {
+            all.extend(
+                lost_undos(change, plan.step(*adopter)).map(|undos| lost_undo(*adopter, name, run, &undos)),
+            );
+            continue;
+        }
+
         let mut what = "a pending change".to_string();
         if !paths.is_empty() {
             what += &format!(" to {}", first_of(paths, 3));
@@ -73,39 +81,86 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec
     }
 
     if node.unschedulable {
-        all.extend(unchecked_return(cx, plan, name, !left.is_empty()).await);
+        all.extend(unchecked_return(cx, plan, name, &pending).await);
     }
     all
 }
 
-/// Returns the pending changes on a node that no step adopts, each with the name of its record.
-async fn not_adopted(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<(String, UnfinishedChange)>> {
+/// A change that an unfinished run has left on a node.
+struct Pending {
+    /// The name of its record.
+    record: String,
+    /// The step that adopts it.
+    adopter: Option<StepId>,
+    change: UnfinishedChange,
+}
+
+async fn read_pending(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<Pending>> {
     let host = Host::named(cx, node);
-    let mut left = Vec::new();
-    for name in Records.list(cx, node).await? {
-        if plan.triggers_on(&node.name).iter().any(|trigger| trigger.record() == name) {
-            continue;
-        }
-        let Some(text) = host.read(&pending_changes::path(&name)).await? else { continue };
+    let mut pending = Vec::new();
+    for record in Records.list(cx, node).await? {
+        let Some(text) = host.read(&pending_changes::path(&record)).await? else { continue };
         let changes = parse_record(&text, StepId(0), "");
-        if plan.adopter(&node.name, &changes).is_some() {
-            continue;
-        }
+        let own = plan.triggers_on(&node.name).into_iter().find(|trigger| trigger.record() == record);
+        let adopter = own.map(|trigger| trigger.source).or_else(|| plan.adopter(&node.name, &changes));
 
         for change in changes {
-            if pending_changes::is_in_place(cx, &host, &change).await? {
-                left.push((name.clone(), change));
+            if adopter.is_some() || pending_changes::is_in_place(cx, &host, &change).await? {
+                pending.push(Pending { record: record.clone(), adopter, change });
             }
         }
     }
-    Ok(left)
+    Ok(pending)
 }
 
-/// Refuses to uncordon the node of an unfinished run while skipping the checks that it may have failed.
-async fn unchecked_return(cx: &Context, plan: &Plan, node: &str, has_left_change: bool) -> Option<Found> {
-    let step =
-        plan.ids().find(|id| plan.step(*id).changes() && service::returned(plan.step(*id)) == Some(node))?;
-    let how = missing_check(plan, node, has_left_change)?;
+/// Returns the warning that a run has left a command whose `undos` a plan lacks.
+pub fn lost_undo(step: StepId, node: &str, run: &str, undos: &str) -> Found {
+    let text = format!(
+        "run {run} left a command whose undo this playbook lacks, so a rollback will not run {undos}"
+    );
+    let hint = format!("undo that run first with `kup rollback {run}`");
+    Found { step, refuses: false, finding: LEFTOVER.on(node, printable(&text)).with_hint(hint) }
+}
+
+/// Refuses a plan that returns a node to service before it repeats the step at which a run has failed there.
+pub fn early_return(plan: &Plan, node: &str, run: &str, failed: &Step) -> Option<Found> {
+    let step = first_return(plan, node)?;
+    let is_same = |id: &StepId| {
+        let other = plan.step(*id);
+        plan.subject(*id) == Some(node)
+            && other.work.is_wanted()
+            && (other.key == failed.key || other.text == failed.text)
+    };
+    let again = plan.ids().find(is_same).filter(|again| is_in_later_lane(plan, *again, step))?;
+    Some(refuse_return(step, node, run, &format!("before it repeats `{}`", plan.step(again).short_text())))
+}
+
+/// Returns the first step that uncordons a node.
+fn first_return(plan: &Plan, node: &str) -> Option<StepId> {
+    plan.ids().find(|id| plan.step(*id).changes() && service::returned(plan.step(*id)) == Some(node))
+}
+
+fn is_in_later_lane(plan: &Plan, id: StepId, other: StepId) -> bool {
+    id > other && plan.outer_lane(plan.step(id).scope) != plan.outer_lane(plan.step(other).scope)
+}
+
+fn refuse_return(step: StepId, node: &str, run: &str, how: &str) -> Found {
+    let text = format!("run {run} left it cordoned, and this plan would uncordon it {how}");
+    let hint = format!(
+        "undo that run first with `kup rollback {run}`, or check the node and run `kubectl uncordon {node}`"
+    );
+    Found { step, refuses: true, finding: LEFTOVER.on(node, text).with_hint(hint) }
+}
+
+/// Refuses to uncordon the node of an unfinished run without the checks that it may have failed, or before them.
+async fn unchecked_return(cx: &Context, plan: &Plan, node: &str, pending: &[Pending]) -> Option<Found> {
+    let step = first_return(plan, node)?;
+    let has_left_change = pending.iter().any(|change| change.adopter.is_none());
+    let later =
+        pending.iter().filter_map(|change| change.adopter).find(|id| is_in_later_lane(plan, *id, step));
+    let too_early =
+        later.map(|id| format!("before it checks the pending change of `{}`", plan.step(id).short_text()));
+    let how = missing_check(plan, node, has_left_change).or(too_early)?;
 
     let kube = cx.ports.kube.as_ref()?;
     let run = match retried(&cx.ports, || api::live_node(kube, node)).await {
@@ -115,11 +170,7 @@ async fn unchecked_return(cx: &Context, plan: &Plan, node: &str, has_left_change
             return Some(Found { step, refuses: true, finding });
         }
     };
-    let text = format!("run {run} left it cordoned, and this plan would uncordon it {how}");
-    let hint = format!(
-        "undo that run first with `kup rollback {run}`, or check the node and run `kubectl uncordon {node}`"
-    );
-    Some(Found { step, refuses: true, finding: LEFTOVER.on(node, text).with_hint(hint) })
+    Some(refuse_return(step, node, &run, &how))
 }
 
 /// Describes the check that a plan omits for a node, unless the plan continues the unfinished work there.

@@ -1,0 +1,357 @@
+//! Says what a user's step does, from its parsed commands and the table in `binaries.rs`. A mention is not an intention: `df /data`
+//! unmounts nothing. Each answer is yes, no or unknown, and each caller decides what unknown means for its check.
+
+mod binaries;
+mod files;
+#[cfg(test)]
+mod tests;
+
+use dsl::program::{Kind, Role};
+use dsl::value::Value;
+
+use self::files::Edit;
+use crate::plan::Step;
+use crate::shell::{SimpleCommand, UNKNOWN_VALUE, simple_commands};
+
+/// Whether a step makes a change. Of several commands, the greatest answer counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Answer {
+    /// No command makes it.
+    No,
+    /// A binary that kup does not know may make it.
+    Unknown,
+    /// A known command makes it.
+    Yes,
+}
+
+/// Something that a step does on its host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Creates or deletes files, or changes their permissions.
+    Files,
+    /// Writes into a file.
+    Content,
+    /// Loads the current configuration, so it is safe to repeat.
+    Reload,
+    /// Starts a systemd unit.
+    Start,
+    /// Stops a unit or a process, and leaves it stopped.
+    Stop,
+    /// Takes a service down, at least for a moment.
+    Interrupt,
+    /// Lets a unit start at boot.
+    Enable,
+    /// Keeps a unit from starting at boot.
+    Disable,
+    /// Reboots or powers off the host.
+    Reboot,
+    /// Mounts a file system.
+    Mount,
+    /// Unmounts a file system, or makes it read-only.
+    Unmount,
+    /// Changes the disks that a boot mounts.
+    Disks,
+    /// Turns swap off now, or lets the kubelet tolerate it.
+    Swap,
+    /// Turns swap on.
+    SwapOn,
+    /// Changes the swap that a boot turns on.
+    SwapAtBoot,
+    /// Sets an MTU.
+    Mtu,
+    /// Removes a route.
+    RemoveRoute,
+    /// Closes a port.
+    ClosePort,
+    /// Changes the number of huge pages.
+    HugePages,
+    /// Changes the kubelet's settings.
+    Kubelet,
+    /// Changes the container runtime's settings.
+    Runtime,
+    /// Changes a static pod manifest.
+    StaticPods,
+    /// Changes the package repositories, or updates their index.
+    Repositories,
+    /// Downloads packages or images for a later step.
+    Download,
+    /// Installs or removes packages.
+    Packages,
+    /// Holds packages.
+    Holds,
+    /// Renews kubeadm's certificates.
+    Certificates,
+    /// Upgrades the control plane.
+    ControlPlane,
+    /// Changes something that no check asks about, and that interrupts nothing.
+    Harmless,
+    /// Changes anything else that no check asks about, such as an API object.
+    Other,
+}
+
+/// One command of a step, or the work of a verb such as `write file`.
+#[derive(Clone, Debug, Default)]
+pub struct Command {
+    /// The binary and its arguments.
+    words: Vec<String>,
+    /// What the binary does; `None` if it is unknown.
+    changes: Option<Vec<Change>>,
+    /// The paths, units, ports and other names in its arguments.
+    names: Vec<String>,
+    /// What it changes through the files that it writes.
+    edits: Vec<Edit>,
+    /// Whether it only computes an argument of a restart.
+    is_for_restart: bool,
+}
+
+/// What one or more steps do, in order.
+#[derive(Clone, Debug, Default)]
+pub struct Effects(Vec<Command>);
+
+impl Effects {
+    /// Returns what a user's step does. `script` is the text of its script, if that is for a shell.
+    pub fn of(step: &Step, script: Option<&str>) -> Effects {
+        let content: Vec<String> = step.args_with(Role::Content).flat_map(texts).collect();
+        if step.kind == Kind::File {
+            let path = step.written_file().unwrap_or(UNKNOWN_VALUE);
+            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(Role::Replaced));
+            return Effects(vec![Command {
+                changes: Some(vec![Change::Content]),
+                edits,
+                ..Command::default()
+            }]);
+        }
+        if step.kind == Kind::Setup {
+            return Effects(vec![Command::of_setup(step)]);
+        }
+        if step.kind != Kind::Command {
+            return Effects::default();
+        }
+
+        let Some(file) = step.text_arg(Role::Script) else {
+            // A line that uses a result is unknown until the run.
+            return Effects::of_line(step.text_arg(Role::Command).unwrap_or(UNKNOWN_VALUE));
+        };
+        let call = Command::unknown([&[file.to_string()], &content[..]].concat());
+        let Some(text) = script else { return Effects(vec![call]) };
+
+        // A script has many arguments of its own, so only those of the step say what its unknown binaries are about.
+        let mut effects = Effects::of_text(text, &content);
+        for command in effects.0.iter_mut().filter(|command| command.changes.is_none()) {
+            command.names.retain(|name| call.names.contains(name));
+        }
+        effects
+    }
+
+    /// Returns what a command line does.
+    pub fn of_line(line: &str) -> Effects {
+        Effects::of_text(line, &[])
+    }
+
+    fn of_text(text: &str, args: &[String]) -> Effects {
+        let parsed = simple_commands(text, args);
+        let mut directory = "";
+        let mut commands: Vec<Command> = Vec::new();
+        for (index, simple) in parsed.iter().enumerate() {
+            if let [program, path] = &simple.words[..]
+                && program == "cd"
+            {
+                directory = path;
+            }
+
+            let mut command = Command::of(simple, directory, &parsed);
+            if let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words)) {
+                stop.changes = Some(vec![Change::Reload, Change::Interrupt]);
+                command.changes.get_or_insert_default().push(Change::Reload);
+            }
+            if command.is(Change::Reload) {
+                for substitution in &mut commands[index - simple.substitutions..] {
+                    substitution.is_for_restart = true;
+                }
+            }
+            commands.push(command);
+        }
+        Effects(commands)
+    }
+
+    /// Adds the effects of a later step.
+    pub fn append(&mut self, later: Effects) {
+        self.0.extend(later.0);
+    }
+
+    /// Returns the commands.
+    pub fn commands(&self) -> &[Command] {
+        &self.0
+    }
+
+    /// Returns whether a command makes a change. Any unknown binary may make it.
+    pub fn does(&self, change: Change) -> Answer {
+        let answer = |command: &Command| {
+            let doubt = if command.changes.is_none() { Answer::Unknown } else { Answer::No };
+            command.does_to(change, None).max(doubt)
+        };
+        self.0.iter().map(answer).max().unwrap_or(Answer::No)
+    }
+
+    /// Returns whether a change to a mount, a unit or another subject is in place at the end. An unknown binary may make it only if
+    /// its arguments name the subject, or without one, a file that matters for the change.
+    pub fn does_to(&self, change: Change, subject: Option<&str>) -> Answer {
+        self.cause(change, subject).map_or(Answer::No, |command| command.does_to(change, subject))
+    }
+
+    /// Returns the command that decides the answer of [`Effects::does_to`], unless that is no.
+    pub fn cause(&self, change: Change, subject: Option<&str>) -> Option<&Command> {
+        let mut causes: Vec<&Command> = Vec::new();
+        for command in &self.0 {
+            if command.reverts(change, subject) {
+                // An edit still applies at the next boot.
+                causes.retain(|cause| !cause.edits.is_empty() && cause.changes.is_some());
+            } else if command.does_to(change, subject) != Answer::No {
+                causes.push(command);
+            }
+        }
+        causes.into_iter().max_by_key(|command| command.does_to(change, subject))
+    }
+
+    /// Returns whether all binaries are known, and make only these changes besides those through files.
+    pub fn only(&self, allowed: &[Change]) -> bool {
+        self.0.iter().all(|command| command.only(allowed))
+    }
+
+    /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.
+    pub(crate) fn only_reload(&self) -> bool {
+        let is_repeatable = |command: &Command| {
+            command.is(Change::Reload)
+                || command.only(&[])
+                || (command.is_for_restart && command.changes.is_none())
+        };
+        self.0.iter().any(|command| command.is(Change::Reload)) && self.0.iter().all(is_repeatable)
+    }
+}
+
+impl Command {
+    /// Returns the binary, or the file of a script.
+    pub fn binary(&self) -> &str {
+        match self.words.first().map(String::as_str) {
+            None | Some(UNKNOWN_VALUE) => "a command that the run builds",
+            Some(binary) => binary,
+        }
+    }
+
+    /// Returns whether the binary is unknown, and its arguments name something.
+    pub fn is_unknown_with_arguments(&self) -> bool {
+        self.changes.is_none() && !self.names.is_empty()
+    }
+
+    /// Describes a parsed command. `all` are those of the same text.
+    fn of(simple: &SimpleCommand, directory: &str, all: &[SimpleCommand]) -> Command {
+        let words = simple.words.clone();
+        let mut command = match binaries::changes(&words) {
+            Some(changes) => {
+                Command { changes: Some(changes), names: names(&words[1..]), words, ..Command::default() }
+            }
+            None => Command::unknown(words),
+        };
+
+        let written = binaries::written_paths(simple);
+        let is_deletion = command.is(Change::Files) && simple.file.is_none();
+        // A restart may write a log.
+        if let Some(changes) = &mut command.changes
+            && !written.is_empty()
+            && !is_deletion
+        {
+            changes.push(Change::Content);
+        }
+        for path in written {
+            let path = if path.starts_with(['/', '$']) { path } else { format!("{directory}/{path}") };
+            command.edits.extend(files::of_command(&path, simple, all));
+        }
+        command
+    }
+
+    fn unknown(words: Vec<String>) -> Command {
+        Command { names: names(&words[1..]), edits: files::of_unknown(&words), words, ..Command::default() }
+    }
+
+    /// Describes a step that sets up a service or packages.
+    fn of_setup(step: &Step) -> Command {
+        let Some(service) = step.text_arg(Role::Service) else {
+            return Command { changes: Some(vec![Change::Packages]), ..Command::default() };
+        };
+
+        let mut changes = Vec::new();
+        for (name, value) in step.args.iter() {
+            let Value::Bool(is_on) = value else { continue };
+            changes.push(match (step.traits.param(Role::Running) == Some(name), is_on) {
+                (true, true) => Change::Start,
+                (true, false) => Change::Stop,
+                (false, true) => Change::Enable,
+                (false, false) => Change::Disable,
+            });
+        }
+        Command { changes: Some(changes), names: names(&[service]), ..Command::default() }
+    }
+
+    fn is(&self, change: Change) -> bool {
+        self.changes.as_ref().is_some_and(|changes| changes.contains(&change))
+    }
+
+    fn only(&self, allowed: &[Change]) -> bool {
+        self.changes.as_ref().is_some_and(|changes| changes.iter().all(|change| allowed.contains(change)))
+    }
+
+    fn does_to(&self, change: Change, subject: Option<&str>) -> Answer {
+        let own = match &self.changes {
+            Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Answer::Yes,
+            None if subject.is_some() && is_named(subject, &self.names) => Answer::Unknown,
+            Some(_) | None => Answer::No,
+        };
+        let edits = self.edits.iter().filter(|edit| edit.change == change && is_named(subject, &edit.names));
+        edits.map(|edit| edit.answer).fold(own, Answer::max)
+    }
+
+    /// Returns whether the command ends an earlier change, as `mount` ends `umount`.
+    fn reverts(&self, change: Change, subject: Option<&str>) -> bool {
+        let opposite = [
+            (Change::Swap, Change::SwapOn),
+            (Change::Unmount, Change::Mount),
+            (Change::Stop, Change::Start),
+            (Change::Disable, Change::Enable),
+        ];
+        let is_for_all = self.is(Change::Mount) && self.words.iter().any(|word| word == "-a");
+        opposite.iter().any(|(first, second)| *first == change && self.is(*second))
+            && (is_for_all || is_named(subject, &self.names))
+    }
+}
+
+fn texts(value: &Value) -> Vec<String> {
+    match value {
+        Value::List(items) => items.iter().map(Value::to_string).collect(),
+        value => Vec::from_iter(value.as_text().map(str::to_string)),
+    }
+}
+
+fn starts_again(stop: &[String], start: &[String]) -> bool {
+    let expected = stop.iter().map(|word| if word == "stop" { "start" } else { word.as_str() });
+    stop != start && expected.eq(start.iter().map(String::as_str))
+}
+
+/// Returns the names in some words. `app.service` stands for `app`, `/data/` for `/data`, and `80/tcp` for `80`.
+fn names(words: &[impl AsRef<str>]) -> Vec<String> {
+    let mut names = Vec::new();
+    for word in words {
+        for name in word.as_ref().split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c)) {
+            let endings = [".service", ".socket", "/tcp", "/"];
+            let bare =
+                endings.iter().find_map(|ending| name.strip_suffix(ending)).filter(|bare| !bare.is_empty());
+            names.push(bare.unwrap_or(name).to_string());
+        }
+    }
+    names.retain(|name| !name.is_empty());
+    names
+}
+
+/// An IPv6 address has several names.
+fn is_named(subject: Option<&str>, known: &[String]) -> bool {
+    subject.is_none_or(|subject| names(&[subject]).iter().all(|name| known.contains(name)))
+}
