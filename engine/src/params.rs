@@ -1,6 +1,7 @@
 //! Determines the values of a playbook's parameters from the given values and the defaults. All errors are
 //! reported at once.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -70,31 +71,44 @@ impl GivenValue {
 
     /// Returns the typed value, or an error message.
     pub fn value(&self, ty: &Type) -> Result<Value, String> {
-        let value = match &self.written {
+        self.read(ty, &mut Vec::new())
+    }
+
+    /// Returns each path in the value: in its absolute form, and as it was written.
+    pub fn paths(&self, ty: &Type) -> Vec<(String, String)> {
+        let mut paths = Vec::new();
+        // The plan reports an invalid value.
+        let _ = self.read(ty, &mut paths);
+        paths
+    }
+
+    fn read(&self, ty: &Type, paths: &mut Vec<(String, String)>) -> Result<Value, String> {
+        let mut value = match &self.written {
             RawValue::Text(text) => parse_value(text, ty)?,
             RawValue::Data(data) => read_data(data, ty)?,
             RawValue::Secret(secret) => Value::Secret(secret.clone()),
             RawValue::Known(value) => return Ok(value.clone()),
         };
-        from_folder(value, &self.folder)
+        make_absolute(&mut value, &self.folder, paths)?;
+        Ok(value)
     }
 }
 
-/// Makes the paths in a value absolute.
-fn from_folder(value: Value, folder: &Path) -> Result<Value, String> {
-    let path = |written: &str| local_path(folder, written).map(|path| path.to_string_lossy().into_owned());
-    Ok(match value {
-        Value::Path(written) => Value::Path(path(&written)?),
-        Value::Secret(Secret::File(written)) => Value::Secret(Secret::File(path(&written)?)),
-        Value::List(items) => {
-            Value::List(items.into_iter().map(|item| from_folder(item, folder)).collect::<Result<_, _>>()?)
+/// Makes the paths in a value absolute, and adds both forms to `paths`.
+fn make_absolute(value: &mut Value, folder: &Path, paths: &mut Vec<(String, String)>) -> Result<(), String> {
+    match value {
+        Value::Path(path) | Value::Secret(Secret::File(path)) => {
+            let absolute = local_path(folder, path)?.to_string_lossy().into_owned();
+            let written = std::mem::replace(path, absolute.clone());
+            paths.push((absolute, written));
+            Ok(())
         }
+        Value::List(items) => items.iter_mut().try_for_each(|item| make_absolute(item, folder, paths)),
         Value::Record(fields) => {
-            let field = |(name, value)| Ok((name, from_folder(value, folder)?));
-            Value::Record(fields.into_iter().map(field).collect::<Result<_, String>>()?)
+            fields.values_mut().try_for_each(|field| make_absolute(field, folder, paths))
         }
-        value => value,
-    })
+        _ => Ok(()),
+    }
 }
 
 impl fmt::Display for Origin {
@@ -265,11 +279,37 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
         _ => match nearest(name, names.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
             None if names.is_empty() => "the playbook has no parameters".to_string(),
-            None => format!("available parameters: {}", names.join(", ")),
+            None => related_params(program, name),
         },
     };
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
     ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
+}
+
+/// Returns a hint with the parameters whose name or description has the most words of an unknown name.
+fn related_params(program: &Program, name: &str) -> String {
+    const MOST: usize = 5;
+    let name = name.to_lowercase();
+    let words: Vec<&str> =
+        name.split(['_', '-']).map(|word| word.trim_end_matches('s')).filter(|word| word.len() > 2).collect();
+    let score = |param: &Param| {
+        let doc = param.doc.to_lowercase();
+        let in_name = words.iter().filter(|word| param.name.contains(**word)).count();
+        (words.iter().filter(|word| param.name.contains(**word) || doc.contains(**word)).count(), in_name)
+    };
+
+    let mut related: Vec<&Param> = program.params.iter().collect();
+    let best = related.iter().map(|param| score(param).0).max().unwrap_or(0);
+    if best > 0 {
+        related.retain(|param| score(param).0 == best);
+        related.sort_by_key(|param| Reverse(score(param)));
+    }
+    let shown = Vec::from_iter(related.iter().take(MOST).map(|param| param.name.as_str())).join(", ");
+    match best {
+        0 if related.len() <= MOST => format!("available parameters: {shown}"),
+        0 => format!("available parameters include {shown}; `kup doc settings` lists the shared ones"),
+        _ => format!("related parameters: {shown}; `kup doc {}` describes the first", related[0].name),
+    }
 }
 
 /// Returns the error for a value that does not match the type of its parameter.

@@ -1,9 +1,12 @@
-//! Adds a values file's connection and version to the command line. All other code sees ordinary options, so a stored run and
+//! Adds a values file's connection, extensions and version to the command line. All other code sees ordinary options, so a stored run and
 //! its suggested commands still reach the same cluster after the file is edited or deleted.
 
 use std::path::Path;
 
+use dsl::program::TARGET;
 use operations::options::connection::Connection;
+use operations::options::run::is_same_extension;
+use operations::options::sets;
 use operations::plan::values_connection::{self, Receiver};
 use operations::upgrade::parameter;
 use operations::{Error, Result, one_line};
@@ -54,14 +57,17 @@ fn fill_version(command: &mut Command) -> Result<()> {
         _ => return Ok(()),
     };
     let options = args.options();
-    if options.file.is_none() {
-        args.file = parameter::in_values_file(&options)?.map(Into::into);
+    if options.file.is_none()
+        && let Some(version) = parameter::given_version(&options)?
+    {
+        args.set.retain(|pair| !sets(pair, TARGET));
+        args.file = Some(version.into());
     }
     Ok(())
 }
 
 /// Selects the cluster of a new run. Returns the file's connection, which is empty for a simulation.
-fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &RunArgs) -> Result<Connection> {
+fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<Connection> {
     // The file belongs to the new run, and does not select a stored one.
     global.values = None;
     let mut options = args.options();
@@ -71,6 +77,10 @@ fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &RunArgs) 
 
     let (connection, warnings) =
         values_connection::read(&cli.context, file, &Receiver::NewRun(Box::new(options)))?;
+    // A suggested command names the file, and also its extensions.
+    let mut with = connection.with.clone();
+    with.retain(|extension| !args.with.iter().any(|other| is_same_extension(extension, other)));
+    args.with.splice(..0, with);
     if args.sim.is_some() {
         return Ok(Connection::default());
     }

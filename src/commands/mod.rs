@@ -46,6 +46,7 @@ mod upgrade;
 mod watch;
 mod why;
 
+use operations::options::Job;
 use operations::{Exit, Result};
 
 use self::misplaced_node::RunArgument;
@@ -73,14 +74,16 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
         Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
         Command::Tables { .. } => add::list_tables(cli.console),
-        Command::Plan { args, form, untrusted } if args.names_a_version() => {
-            upgrade::plan(cli, &args, &form, untrusted)
-        }
-        Command::Plan { args, form, untrusted } => plan::plan(cli, &args.options(), &form, untrusted),
+        Command::Plan { args, form, untrusted } => match args.job()? {
+            Job::Upgrade(version) => upgrade::plan(cli, &version, &form, untrusted),
+            Job::Playbook(options) => plan::plan(cli, &options, &form, untrusted),
+        },
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
-        Command::Run(command) if command.args.names_a_version() => upgrade::run(cli, command),
-        Command::Run(command) => run::run(cli, &command.into()),
+        Command::Run(command) => match command.args.job()? {
+            Job::Upgrade(version) => upgrade::run(cli, &version, command),
+            Job::Playbook(_) => run::run(cli, &command.into()),
+        },
         Command::Resume(args) => resume::resume(cli, &args),
         Command::Rollback { run, step: Some(step), why, yes, .. } => {
             rollback_step::rollback_step(cli, run.as_deref(), &step, why.as_deref(), yes)

@@ -28,7 +28,7 @@ kup upgrade --set batch=3 --set soak=10m
 
 ## Shared settings
 
-A values file can contain these, `target` and `patch_control_plane`; the plan lists unused ones. kup refuses a plan that would violate \
+A values file can contain these, `target`, `patch_control_plane` and the settings of extensions; the plan lists unused ones. kup refuses a plan that would violate \
 `window`, `batch`, `canary_question`, `api_leave`, `way_back`, `gates` or `job_wait`, unless you pass `--set NAME=none` (`way_back=0s`).
 ";
 

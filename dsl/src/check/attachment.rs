@@ -77,6 +77,7 @@ impl<'a> Checker<'a> {
             record: None,
             slots: frame.slots,
             may_miss: lines.may_miss,
+            is_optional: false,
             name: path.rsplit('/').next().unwrap_or(path).to_string(),
             place: self.loaded.sources.place(span),
             text: format!("at {}", one_line(self.text(span))),

@@ -25,6 +25,8 @@ pub struct Attachment {
     pub slots: u32,
     /// Why it may match nothing.
     pub may_miss: Option<String>,
+    /// Whether it may be meant for other playbooks, which have its point. A values file's extensions are.
+    pub is_optional: bool,
     /// The name of its file without `.kup`, for the keys of its steps.
     pub name: String,
     /// Its file and line, such as `ceph.kup:4`.

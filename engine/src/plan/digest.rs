@@ -1,7 +1,9 @@
 //! Computes the digest of a plan. Two plans with the same digest do the same things to the same nodes in the
 //! same order.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 
 use dsl::partial_eval::{display, needed_results};
@@ -11,6 +13,7 @@ use indexmap::IndexMap;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::{Deserialize, Serialize};
 
+use super::scope::key_part;
 use super::{Gate, Lanes, Plan, Question, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
 use crate::hash::Sha256;
 
@@ -34,13 +37,48 @@ impl LocalFiles {
     }
 }
 
+/// The absolute paths in a plan's parameters, each with the path as it was written. The longest comes first.
+#[derive(Clone, Debug, Default)]
+pub struct WrittenPaths(Vec<(String, String)>);
+
+impl WrittenPaths {
+    /// Collects pairs of an absolute and a written path.
+    pub fn new(mut pairs: Vec<(String, String)>) -> WrittenPaths {
+        pairs.retain(|(absolute, written)| absolute != written && absolute != "/");
+        // The key of a lane has its path in another form, and the canonical text escapes quotes.
+        let escaped = |path: &str| format!("{path:?}").trim_matches('"').to_string();
+        for (absolute, written) in pairs.clone() {
+            pairs.push((key_part(&absolute).collect(), key_part(&written).collect()));
+            pairs.push((escaped(&absolute), escaped(&written)));
+        }
+        pairs.sort_by_key(|(absolute, _)| Reverse(absolute.len()));
+        WrittenPaths(pairs)
+    }
+
+    /// Returns a text with the paths as they were written. A playbook can build other paths and commands from them.
+    pub fn restore<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        let mut text = Cow::Borrowed(text);
+        for (absolute, written) in &self.0 {
+            if text.contains(absolute.as_str()) {
+                text = Cow::Owned(text.replace(absolute, written));
+            }
+        }
+        text
+    }
+}
+
 /// Returns the SHA-256, in hex, of a canonical text of the plan. The text leaves out spans, display names and
 /// the messages of probes. It includes whether each step will run.
 pub fn digest(plan: &Plan) -> String {
-    let mut text = Text::default();
+    portable_digest(plan, &WrittenPaths::default())
+}
+
+/// Does the same with the paths as they were written, so that another checkout has the same digest.
+pub fn portable_digest(plan: &Plan, paths: &WrittenPaths) -> String {
+    let mut text = Text { paths: paths.clone(), ..Text::default() };
     // This text takes everything, so writing to it never fails.
     let _ = describe(plan, &mut text);
-    text.hash.update(&text.end);
+    text.flush();
     text.hash.hex()
 }
 
@@ -50,9 +88,15 @@ struct Text {
     hash: Sha256,
     /// The end of the text, which is not hashed yet. A hash is faster if it gets many parts at once.
     end: String,
+    paths: WrittenPaths,
 }
 
 impl Text {
+    fn flush(&mut self) {
+        self.hash.update(self.paths.restore(&self.end).as_bytes());
+        self.end.clear();
+    }
+
     /// Adds a vertex as `(kind, id)`. Most numbers of a plan are in its edges, and `write!` is slow for them.
     fn push_vertex(&mut self, (kind, id): (u32, u32)) {
         self.end.push('(');
@@ -72,9 +116,9 @@ impl Text {
 
 impl Write for Text {
     fn write_str(&mut self, part: &str) -> fmt::Result {
-        if self.end.len() > 4096 {
-            self.hash.update(&self.end);
-            self.end.clear();
+        // A path never spans two lines.
+        if self.end.len() > 4096 && self.end.ends_with('\n') {
+            self.flush();
         }
         self.end.push_str(part);
         Ok(())
@@ -120,7 +164,9 @@ fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
     for (name, script) in &plan.scripts {
         writeln!(text, "script {name:?} {script:?}")?;
     }
-    for (path, hash) in &plan.files.hashes {
+    let files: BTreeSet<_> =
+        plan.files.hashes.iter().map(|(path, hash)| (text.paths.restore(path), hash)).collect();
+    for (path, hash) in files {
         writeln!(text, "file {path:?} {hash}")?;
     }
     for (name, table) in &plan.files.tables {

@@ -61,7 +61,7 @@ pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
 pub use self::build::{USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments};
-pub use self::digest::{LocalFiles, digest};
+pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
 pub use self::new_settings::{Edits, NewSettings, PlanPair};

@@ -332,7 +332,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     // soak if more minor versions follow, and these need their own way back.
     let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
-    if is_last && plan.params.get("way_back").is_some_and(|time| time.to_string() != "0s") {
+    if is_last && plan.has_rollback_window() {
         args.set_value("way_back", "0s");
     }
     Some(Proposal::new_run(args, "finish in a new run"))

@@ -6,7 +6,7 @@ use dsl::program::{Kind, WINDOW};
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 
-use crate::options::RunOptions;
+use crate::options::{RunOptions, sets};
 use crate::playbook::compile;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -70,7 +70,7 @@ pub(crate) fn command(saved: &RunRecord, leftovers: &[String]) -> Option<Proposa
 
 /// Gives a parameter the value that it has in the run, unless that is its default.
 fn add_value(args: &mut RunOptions, name: &str, saved: &RunRecord, old: &RunOptions) {
-    let is_own = |pair: &&String| pair.split('=').next() == Some(name);
+    let is_own = |pair: &&String| sets(pair, name);
     if let Some(pair) = old.set.iter().rfind(is_own) {
         return args.set.push(pair.clone());
     }

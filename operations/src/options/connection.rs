@@ -7,7 +7,10 @@ use serde::Deserialize;
 use crate::files::paths::path_from;
 
 /// The keys of a [`Connection`] in a file.
-pub(crate) const KEYS: [&str; 5] = ["kubeconfig", "context", "ssh", "ssh_config", "hosts"];
+pub(crate) const KEYS: [&str; 6] = ["kubeconfig", "context", "ssh", "ssh_config", "hosts", WITH];
+
+/// The key with the extensions.
+pub(crate) const WITH: &str = "with";
 
 /// How kup reaches a cluster. Each field has the name of its option.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -22,6 +25,9 @@ pub struct Connection {
     pub ssh_config: Option<PathBuf>,
     /// The hosts file.
     pub hosts: Option<PathBuf>,
+    /// The extensions in a values file. A fleet file has its own key for them.
+    #[serde(skip)]
+    pub with: Vec<PathBuf>,
 }
 
 impl Connection {

@@ -2,11 +2,13 @@
 
 pub mod connection;
 mod global;
+mod job;
 pub mod run;
 pub mod sim;
 pub mod stored;
 mod upgrade_form;
 
 pub use self::global::GlobalOptions;
-pub use self::run::RunOptions;
+pub use self::job::{Job, Upgrade};
+pub use self::run::{RunOptions, sets, split_setting};
 pub use self::upgrade_form::UpgradeForm;

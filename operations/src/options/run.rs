@@ -71,9 +71,18 @@ impl RunOptions {
         self
     }
 
+    /// Returns the value that `--set` gives to a parameter.
+    pub fn value(&self, name: &str) -> Option<&str> {
+        self.set
+            .iter()
+            .filter_map(|pair| split_setting(pair))
+            .find(|(own, _)| *own == name)
+            .map(|(_, value)| value)
+    }
+
     /// Gives a parameter another value.
     pub(crate) fn set_value(&mut self, name: &str, value: &str) {
-        self.set.retain(|pair| pair.split('=').next().map(str::trim) != Some(name));
+        self.set.retain(|pair| !sets(pair, name));
         self.set.push(format!("{name}={value}"));
     }
 
@@ -113,7 +122,7 @@ impl RunOptions {
 
     /// Returns the options that choose the cluster of a new run, such as ` --sim 3+5@v1.33.4`. They begin with a space.
     pub fn cluster(&self) -> String {
-        let RunOptions { sim, ssh, hosts, no_cluster, .. } = self.clone().corrected();
+        let RunOptions { sim, ssh, hosts, no_cluster, .. } = self.clone();
         RunOptions { sim, ssh, hosts, no_cluster, ..RunOptions::default() }.arguments()
     }
 
@@ -140,7 +149,7 @@ impl RunOptions {
             no_cluster,
             approval_codes,
             upgrade: _,
-        } = self.clone().corrected();
+        } = self.clone();
         let flag = |name: &str, is_set: bool| if is_set { format!(" {name}") } else { String::new() };
         [
             file.map_or(String::new(), |file| format!(" {}", shell_word(&file.to_string_lossy()))),
@@ -167,7 +176,7 @@ impl RunOptions {
 
     /// Changes the paths in all options.
     pub(crate) fn with_paths(self, change: impl Fn(PathBuf) -> PathBuf) -> RunOptions {
-        let in_pair = |pair: String| match pair.split_once('=') {
+        let in_pair = |pair: String| match split_setting(&pair) {
             Some((name, path)) => format!("{name}={}", change(path.into()).display()),
             None => pair,
         };
@@ -186,9 +195,24 @@ impl RunOptions {
     }
 }
 
+/// Splits the `NAME=VALUE` of `--set` or `--set-file`.
+pub fn split_setting(pair: &str) -> Option<(&str, &str)> {
+    pair.split_once('=').map(|(name, value)| (name.trim(), value))
+}
+
+/// Returns whether such a pair is for a parameter.
+pub fn sets(pair: &str, name: &str) -> bool {
+    split_setting(pair).is_some_and(|(own, _)| own == name)
+}
+
 /// Returns whether `--with` names a file, and not a shipped extension or one of a library.
 pub fn is_extension_file(extension: &Path) -> bool {
     extension.extension().is_some_and(|ending| ending == "kup")
+}
+
+/// Returns whether two values of `--with` name the same extension.
+pub fn is_same_extension(one: &Path, other: &Path) -> bool {
+    one == other || one.canonicalize().is_ok_and(|file| other.canonicalize().is_ok_and(|same| same == file))
 }
 
 /// Writes an option once for each of its values, each time after a space.

@@ -28,7 +28,7 @@ pub(crate) const OF_RUN: &str = "run:";
 /// Returns the options of a simulated run for another run on the same cluster. That cluster has the faults and answers already.
 pub(crate) fn on_same_cluster(args: RunOptions, folder: &RunDir) -> RunOptions {
     let sim = Some(format!("{OF_RUN}{}", folder.run()));
-    RunOptions { sim, fault: Vec::new(), answer: Vec::new(), seed: None, ..args.corrected() }
+    RunOptions { sim, fault: Vec::new(), answer: Vec::new(), seed: None, ..args }
 }
 
 /// Returns whether a value of `--sim` names the cluster of a run.

@@ -108,7 +108,8 @@ fn hosts_hash(args: &RunOptions) -> Option<String> {
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
 /// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
 pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
-    let args = folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.with_paths(short).with_exact_version();
+    let args =
+        folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.corrected().with_paths(short).with_exact_version();
     Some(if args.sim.is_some() { on_same_cluster(args, folder) } else { args })
 }
 
@@ -129,7 +130,7 @@ pub(crate) fn has_playbook_of(folder: &RunDir, args: &RunOptions) -> bool {
         true => short(absolute(&file).unwrap_or(file)),
         false => file,
     };
-    let file = args.clone().corrected().file.map(named);
+    let file = args.file.clone().map(named);
     let Some(run) = load_run_options(folder) else { return false };
     match (&run.upgrade, &args.upgrade) {
         (Some(one), Some(other)) if one.target == other.target => true,

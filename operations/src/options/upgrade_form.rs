@@ -1,13 +1,11 @@
 //! The form of a command that names a version, such as `kup upgrade v1.37`. Proposed commands keep this form, because its
 //! user has never named a playbook.
 
+use dsl::program::TARGET;
 use serde::{Deserialize, Serialize};
 
-use crate::options::run::RunOptions;
+use crate::options::run::{RunOptions, split_setting};
 use crate::shell_word;
-
-/// The parameter that gets the version.
-const TARGET: &str = "target";
 
 /// What a user has written instead of a playbook.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,7 +25,7 @@ impl UpgradeForm {
         let mut options = String::new();
         let mut set = Vec::new();
         for pair in &args.set {
-            match pair.split_once('=') {
+            match split_setting(pair) {
                 Some((TARGET, target)) if target == self.target => {}
                 // A hint has suggested another version.
                 Some((TARGET, target)) => version = target,

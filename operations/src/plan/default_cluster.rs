@@ -11,8 +11,8 @@ use stdlib::release::patches::Patches;
 
 use crate::Context;
 use crate::library::shipped;
-use crate::options::RunOptions;
 use crate::options::sim::{DEFAULT_NODES, EXAMPLE_VERSION};
+use crate::options::{RunOptions, split_setting};
 use crate::plan::params::{self, Given};
 use crate::playbook::compile;
 use crate::record::key;
@@ -71,7 +71,7 @@ fn version_before(target: Minor) -> String {
 }
 
 fn reads_a_pipe(args: &RunOptions) -> bool {
-    let texts = args.set_file.iter().filter_map(|pair| Some(Path::new(pair.split_once('=')?.1)));
+    let texts = args.set_file.iter().filter_map(|pair| Some(Path::new(split_setting(pair)?.1)));
     let files = args.file.iter().chain(&args.with).chain(&args.values).map(Path::new);
     files.chain(texts).any(|path| path.exists() && !path.is_file())
 }

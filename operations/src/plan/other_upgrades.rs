@@ -3,19 +3,18 @@
 
 use std::path::Path;
 
+use dsl::program::TARGET;
 use dsl::value::{Minor, Value};
 use engine::claim::Name;
 use engine::law::Law;
 use engine::problem::{Advice, Remedy};
 
 use crate::library::shipped;
-use crate::options::RunOptions;
+use crate::options::{RunOptions, split_setting};
 use crate::plan::planning::Planned;
 use crate::plan::verdict::{Reason, Topic, Verdict};
 use crate::playbook::compile::has_param;
 use crate::wording::first_of;
-
-const TARGET: &str = "target";
 
 /// The playbooks that `kup upgrade` chooses from on a kubeadm cluster. They have the same settings.
 const KUBEADM: [&str; 3] = ["std/kubeadm-patch", "std/kubeadm-minor", "std/kubeadm-hops"];
@@ -40,7 +39,7 @@ fn options_for(remedy: &Remedy, args: &RunOptions) -> Option<RunOptions> {
             if !is_kubeadm_upgrade(args) {
                 for pairs in [&mut other.set, &mut other.set_file] {
                     pairs.retain(|pair| {
-                        pair.split_once('=').is_some_and(|(name, _)| has_param(&shipped, name.trim()))
+                        split_setting(pair).is_some_and(|(name, _)| has_param(&shipped, name))
                     });
                 }
             }

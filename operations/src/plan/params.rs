@@ -14,7 +14,7 @@ use jiff::tz::TimeZone;
 
 use crate::files::loader;
 use crate::files::paths::{absolute, folder_of};
-use crate::options::{RunOptions, connection};
+use crate::options::{RunOptions, connection, split_setting};
 use crate::{Error, Result};
 
 /// The prefix of environment variables that set a parameter.
@@ -103,7 +103,7 @@ fn variable_of(program: &Program, name: &str) -> String {
 pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>> {
     let mut pairs = IndexMap::new();
     for pair in given {
-        let Some((name, value)) = pair.split_once('=') else {
+        let Some((name, value)) = split_setting(pair) else {
             let (name, value) = match pair.split_once(':') {
                 Some((_, rest)) if rest.starts_with("//") => ("NAME", pair.as_str()),
                 parts => parts.unwrap_or((pair, what)),
@@ -111,8 +111,8 @@ pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<Stri
             let hint = format!("use `{option} {}={}`", name.trim(), value.trim());
             return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(hint));
         };
-        if pairs.insert(name.trim().to_string(), value.to_string()).is_some() {
-            return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("remove one of them"));
+        if pairs.insert(name.to_string(), value.to_string()).is_some() {
+            return Err(Error::usage(format!("`{name}` is set twice")).hint("remove one of them"));
         }
     }
     Ok(pairs)

@@ -12,7 +12,7 @@ use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
 use engine::params::{self, GivenValue, Origin, ParamError};
-use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work};
+use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
 use engine::problem::{Accepted, Failure};
 use engine::sent::Sent;
 use indexmap::IndexMap;
@@ -35,7 +35,7 @@ use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Reason;
 use crate::plan::timetable::Timetable;
-use crate::plan::{accept, applications};
+use crate::plan::{accept, applications, hash};
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
 
@@ -101,6 +101,7 @@ pub struct Planned {
     pub cluster: ClusterName,
     /// The cluster as the probes have seen it, until the forecast has used it.
     pub(super) view: Option<View>,
+    paths: WrittenPaths,
     hash: OnceLock<String>,
 }
 
@@ -131,7 +132,7 @@ impl Planned {
 
     /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
     pub fn hash(&self) -> &str {
-        self.hash.get_or_init(|| plan::digest(&self.plan))
+        self.hash.get_or_init(|| hash::of(&self.plan, &self.paths))
     }
 
     /// Estimates a run on this cluster. `plan` is this plan, or the same one with another batch.
@@ -148,16 +149,24 @@ impl Planned {
     pub fn must_have_hash(&self, wanted: &str) -> Result<()> {
         // It is often copied from a ticket.
         let wanted = &wanted.trim().trim_end_matches('.').to_ascii_lowercase();
-        let message = if self.hash().starts_with(wanted.as_str()) {
-            if wanted.len() >= 8 {
-                return Ok(());
-            }
-            format!("`--plan {wanted}` is too short to identify a plan; use at least 8 digits")
-        } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            format!("the plan has changed: its hash is {}, not `{wanted}`", self.hash())
-        } else {
-            format!("`--plan {wanted}` is not a plan hash (expected hexadecimal digits)")
-        };
+        let is_wanted = |hash: &String| hash.starts_with(wanted.as_str());
+        let own = Some(hash::of(&self.plan, &self.paths)).filter(is_wanted);
+        let message =
+            if let Some(hash) = own.or_else(|| hash::of_older_kup(&self.plan).into_iter().find(is_wanted)) {
+                if wanted.len() >= 8 {
+                    // The run stores this form, so that the same command continues it.
+                    self.hash.get_or_init(|| hash);
+                    return Ok(());
+                }
+                format!("`--plan {wanted}` is too short to identify a plan; use at least 8 digits")
+            } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                match hash::changes(wanted, &self.plan, &self.paths) {
+                    Some(changes) => format!("the plan has changed in {changes}"),
+                    None => format!("the plan has changed: its hash is {}, not `{wanted}`", self.hash()),
+                }
+            } else {
+                format!("`--plan {wanted}` is not a plan hash (expected hexadecimal digits)")
+            };
         Err(Error::new(Exit::Blocked, message).hint("review it again with `kup plan`"))
     }
 }
@@ -277,6 +286,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     symptoms::refer_to_cause(&mut blockers, &session.inventory);
     let unsendable = driver::unsendable(&plan, &session.secrets).await;
 
+    let paths = program.params.iter().filter_map(|param| Some(given.get(&param.name)?.paths(&param.ty)));
     Ok(Planned {
         plan: Arc::new(plan),
         blockers,
@@ -298,6 +308,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         session: Session { ports: ports.clone(), ..session },
         cluster: ClusterName::default(),
         view: Some(view),
+        paths: WrittenPaths::new(paths.flatten().collect()),
         hash: OnceLock::new(),
     })
 }

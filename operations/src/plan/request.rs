@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use runtime::port::Ports;
 
 use super::other_upgrades;
+use super::shared_extensions::SharedExtensions;
 use super::unused_settings::UnusedSettings;
 use crate::environment::{Environment, sudo};
 use crate::files::paths::{absolute, folder_of};
@@ -18,7 +19,6 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::checks::local_node;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::plan::{accept, logins, params};
-use crate::playbook::compile;
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// A request to plan or run a playbook.
@@ -49,7 +49,7 @@ pub(crate) fn playbook_dir(file: &Path) -> Result<PathBuf> {
 impl RunRequest {
     /// Reads the options and checks the playbook. The diagnostics of the playbook go to the listener.
     pub fn read(cx: &Context, args: &RunOptions) -> Result<RunRequest> {
-        let args = args.clone().corrected();
+        let args = args.clone();
         let Some(file) = &args.file else {
             return Err(Error::usage("no playbook specified")
                 .hint("for example: `kup run std/kubeadm-minor --sim --set target=v1.37.4`"));
@@ -59,7 +59,8 @@ impl RunRequest {
         let mut params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
 
-        let checked = compile::read(file, &args.path, &args.with)?;
+        let extensions = SharedExtensions::of(&args);
+        let checked = extensions.compile(cx, file, &args)?;
         cx.report(Notice::Tables(&stdlib::tables::Tables::in_use()));
         cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
         let Some(program) = checked.program else {
@@ -78,7 +79,7 @@ impl RunRequest {
             return Err(Error::reported(Exit::Usage));
         };
 
-        let unused = UnusedSettings::take(cx, &program, &mut params)?;
+        let unused = UnusedSettings::take(cx, &program, &extensions, &mut params)?;
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;
         let options = cx.global.clone();

@@ -5,7 +5,7 @@ use dsl::program::{Block, Expr, ExprKind, Func, Program, Stmt, TaskBody};
 use dsl::span::Span;
 use dsl::value::Value;
 
-use crate::options::RunOptions;
+use crate::options::{RunOptions, split_setting};
 use crate::plan::request::RunRequest;
 use crate::playbook::position::place;
 use crate::{Context, Error, Exit, Result};
@@ -23,7 +23,7 @@ pub fn refuse_own_commands(cx: &Context, args: &RunOptions, request: &RunRequest
 /// secret runs on this machine.
 /// `set` has the `NAME=VALUE` pairs of `--set`.
 fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
-    let names = set.iter().filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim());
+    let names = set.iter().filter_map(|pair| split_setting(pair)).map(|(name, _)| name);
     for name in names {
         if let Some(param) = program.params.iter().find(|param| param.name == name && param.ty.is_secret()) {
             let why = format!("the secret `{name}` can run a command, so a user must set it");

@@ -14,6 +14,7 @@ use stdlib::playbook_id::PlaybookId;
 
 use super::params::{Given, explained};
 use super::planning::Planned;
+use super::shared_extensions::SharedExtensions;
 use crate::library::{settings, shipped};
 use crate::options::connection;
 use crate::{Context, Error, Exit, Notice, Result};
@@ -26,7 +27,12 @@ pub struct UnusedSettings(IndexMap<String, (Value, Origin)>);
 
 impl UnusedSettings {
     /// Removes them from the given values, and validates them. Other unknown names stay, and the plan reports them.
-    pub(super) fn take(cx: &Context, program: &Program, given: &mut Given) -> Result<UnusedSettings> {
+    pub(super) fn take(
+        cx: &Context,
+        program: &Program,
+        extensions: &SharedExtensions,
+        given: &mut Given,
+    ) -> Result<UnusedSettings> {
         let mut unused = UnusedSettings::default();
         let mut errors = Vec::new();
         for (name, value) in given.clone() {
@@ -39,7 +45,8 @@ impl UnusedSettings {
                 continue;
             }
             let Some(setting) = find(settings::shared(), &name) else {
-                if let Some(valid) = cluster_wide(&name, &value) {
+                let is_of_extension = matches!(value.origin, Origin::Values(_)) && extensions.declare(&name);
+                if let Some(valid) = cluster_wide(&name, &value).or(is_of_extension.then_some(Value::None)) {
                     given.shift_remove(&name);
                     unused.0.insert(name, (valid, value.origin));
                 } else {
@@ -86,6 +93,17 @@ impl UnusedSettings {
             if is_idle {
                 notes.push(format!("`{name}` has no effect, because no node follows a canary"));
             }
+        }
+
+        // Only an extension from a values file gets this far without its point.
+        let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
+        for attachment in
+            plan.attachments.iter().filter(|one| one.points == 0 && one.may_miss.is_none() && !releases)
+        {
+            notes.push(format!(
+                "`{}` ({}) matches nothing in this playbook",
+                attachment.text, attachment.place
+            ));
         }
 
         let monitors = plan.applications.as_ref().is_some_and(|settings| !settings.urls.is_empty());
@@ -249,7 +267,7 @@ fn violation(
 }
 
 fn stays_in_minor(plan: &Plan, inventory: &Inventory) -> bool {
-    let Some(Value::Version(target)) = plan.params.get("target") else { return false };
+    let Some(target) = plan.target() else { return false };
     let oldest = inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).min();
     oldest.is_some_and(|version| version.minor() == target.minor())
 }

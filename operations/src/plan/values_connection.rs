@@ -1,12 +1,14 @@
-//! Reads the connection in a values file. If the playbook has a parameter with the name of a connection key, such as `hosts`,
+//! Reads the connection and the extensions in a values file. If the playbook has a parameter with the name of a connection key, such as `hosts`,
 //! the value belongs to that parameter.
 
 use std::path::{Path, PathBuf};
 
 use crate::files::loader;
+use crate::files::paths::path_from;
 use crate::library::shipped;
 use crate::options::RunOptions;
-use crate::options::connection::{Connection, KEYS};
+use crate::options::connection::{Connection, KEYS, WITH};
+use crate::options::run::is_extension_file;
 use crate::options::stored::has_values_file;
 use crate::plan::params::values_table;
 use crate::playbook::compile;
@@ -33,8 +35,9 @@ pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(Connectio
     }
 
     let params = receiver.params(cx, file).unwrap_or_default();
-    let (taken, own): (toml::Table, toml::Table) =
+    let (taken, mut own): (toml::Table, toml::Table) =
         table.into_iter().partition(|(key, _)| params.contains(key));
+    let with = if own.remove(WITH).is_some() { extensions(file)? } else { Vec::new() };
     for (key, value) in &own {
         // A typo or an empty template variable must not lead to the current context.
         if !KEYS.contains(&key.as_str()) {
@@ -63,9 +66,35 @@ pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(Connectio
     }
 
     let connection: Connection = loader::toml(file, &own.to_string())?;
-    // A pipe has no directory.
-    let folder = file.parent().filter(|_| file.is_file()).unwrap_or(Path::new(""));
-    Ok((connection.resolved(folder), warnings))
+    Ok((Connection { with, ..connection.resolved(directory(file)) }, warnings))
+}
+
+/// Returns the extensions in a file, as values of `--with`.
+pub(super) fn extensions(file: &Path) -> Result<Vec<PathBuf>> {
+    let names = match values_table(file)?.remove(WITH) {
+        None => Vec::new(),
+        Some(toml::Value::Array(names)) => names,
+        Some(name) => vec![name],
+    };
+
+    let mut with = Vec::new();
+    for name in &names {
+        let Some(path) = name.as_str().map(Path::new) else {
+            return Err(Error::usage(format!("`{}`: `{WITH}` must be a list of strings", file.display()))
+                .hint(r#"for example: `with = ["std/ceph", "site.kup"]`"#));
+        };
+        with.push(if is_extension_file(path) {
+            path_from(directory(file), path)
+        } else {
+            path.to_path_buf()
+        });
+    }
+    Ok(with)
+}
+
+/// Returns where the relative paths in a file start. A pipe has no directory.
+fn directory(file: &Path) -> &Path {
+    file.parent().filter(|_| file.is_file()).unwrap_or(Path::new(""))
 }
 
 impl Receiver {

@@ -21,7 +21,7 @@ use crate::files::paths::{normalized, short};
 use crate::library::shipped;
 use crate::options::sim::OF_RUN;
 use crate::options::stored::load_run_options;
-use crate::options::{GlobalOptions, RunOptions};
+use crate::options::{GlobalOptions, RunOptions, sets};
 use crate::package::Project;
 use crate::plan::estimate::about;
 use crate::plan::params;
@@ -162,8 +162,7 @@ impl Afterwards<'_> {
     /// Returns the command that checks the cluster after the run, if there is a cluster.
     pub fn validation(&self) -> Option<String> {
         let Planned { plan, session, .. } = self.planned;
-        let target = plan.params.get("target").filter(|target| matches!(target, Value::Version(_)));
-        let set = Vec::from_iter(target.map(|target| format!("target={target}")));
+        let set = Vec::from_iter(plan.target().map(|target| format!("target={target}")));
         let has_control_plane = session.inventory.nodes.values().any(|node| node.apiserver.is_some());
         has_control_plane.then(|| self.command("std/validate", &set))
     }
@@ -351,7 +350,7 @@ impl LaterRuns<'_> {
         let is_passed_on = |(name, _): &(&String, &Value)| {
             self.plan.origins.get(*name) != Some(&default)
                 && !NOT_PASSED_ON.contains(&name.as_str())
-                && !set.iter().any(|pair| pair.split('=').next() == Some(name))
+                && !set.iter().any(|pair| sets(pair, name))
                 && program.params.iter().any(|param| param.name == **name)
         };
         let passed_on = self.plan.params.iter().filter(is_passed_on);

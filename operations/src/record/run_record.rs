@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dsl::value::{Value, Version};
+use dsl::value::Version;
 use engine::component::versioned;
 use engine::event::{Event, Outcome};
 use engine::exceptions::Exceptions;
@@ -180,7 +180,7 @@ impl RunRecord {
 
     /// Returns the version that the run brings to its cluster, if it is an upgrade.
     pub fn target(&self) -> Option<&Version> {
-        let Some(Value::Version(target)) = self.plan().params.get("target") else { return None };
+        let target = self.plan().target()?;
         self.plan().steps.iter().any(|step| versioned(step).next().is_some()).then_some(target)
     }
 

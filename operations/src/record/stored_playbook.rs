@@ -34,7 +34,7 @@ pub(crate) fn read(saved: &RunRecord) -> Option<Playbook> {
     let checked = match &saved.stored.playbook {
         Some(stored) => check_any(&stored.root, &StoredFiles(stored), stdlib::PRELUDE),
         None => {
-            let args = load_run_options(&saved.folder)?.corrected();
+            let args = load_run_options(&saved.folder)?;
             // A pipe cannot be read again.
             let file = args.file.as_deref().filter(|file| file.is_file() || shipped::is_named(file))?;
             let checked = compile::read(file, &args.path, &args.with).ok()?;

@@ -3,6 +3,7 @@
 use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
+use crate::options::split_setting;
 use crate::plan::{applications, logins, params};
 use crate::record::new_settings::{Change, Refusal, change};
 use crate::record::run_record::RunRecord;
@@ -51,8 +52,8 @@ fn with_new_run(error: Error, saved: &RunRecord, pairs: &[String]) -> Error {
     let Some(mut args) = saved.run_options() else {
         return error.hint("then rerun the playbook with the new values; it does only the remaining work");
     };
-    for (name, value) in pairs.iter().filter_map(|pair| pair.split_once('=')) {
-        args.set_value(name.trim(), value);
+    for (name, value) in pairs.iter().filter_map(|pair| split_setting(pair)) {
+        args.set_value(name, value);
     }
     error.hint(format!(
         "then start a new run for the remaining work: `{}`",

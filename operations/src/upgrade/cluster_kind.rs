@@ -1,8 +1,8 @@
 //! Finds out how a cluster was set up, and which shipped playbooks fit it. This asks only the API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::value::Version;
+use dsl::value::{Minor, Version};
 use engine::inventory::{Inventory, Node};
 use runtime::real::{self, ConnectError};
 use stdlib::inventory::must_not_run_talos;
@@ -41,6 +41,8 @@ pub struct KnownCluster {
     pub version: Version,
     /// The nodes, except those of `--without`.
     pub inventory: Inventory,
+    /// For each minor version that the nodes were asked about: the patches that all can install, or why they are unknown.
+    pub(super) offered: BTreeMap<Minor, Result<BTreeSet<Version>, String>>,
 }
 
 impl KnownCluster {
@@ -66,7 +68,8 @@ impl KnownCluster {
         must_not_run_talos(&inventory).map_err(|error| Error::of(Exit::Environment, error.hinted()))?;
         let version =
             inventory.version.clone().ok_or_else(|| unknown("the API server reports no version"))?;
-        Ok(KnownCluster { name, kind: ClusterKind::of(&inventory, &version)?, version, inventory })
+        let kind = ClusterKind::of(&inventory, &version)?;
+        Ok(KnownCluster { name, kind, version, inventory, offered: BTreeMap::new() })
     }
 
     /// Returns the versions of all API servers and kubelets.

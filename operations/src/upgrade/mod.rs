@@ -2,4 +2,5 @@
 
 pub mod cluster_kind;
 pub mod parameter;
+mod repositories;
 pub mod target;

@@ -3,20 +3,17 @@
 use std::path::Path;
 
 use dsl::eval::Data;
-use dsl::program::{ExprKind, Param, Program};
+use dsl::program::{ExprKind, Param, Program, TARGET};
 use dsl::value::{Minor, Type};
 use dsl::written::Release;
 use engine::params::{Origin, RawValue};
 
 use super::cluster_kind::KnownCluster;
 use super::target::{Target, of_earlier_runs, reachable_minors};
-use crate::options::RunOptions;
+use crate::options::{RunOptions, sets};
 use crate::plan::params::{Given, values_file};
 use crate::plan::request::RunRequest;
 use crate::{Context, Error, Result};
-
-/// The name of the parameter.
-pub const TARGET: &str = "target";
 
 /// Returns the parameter, if it is a Kubernetes version. A playbook whose verbs take no version may upgrade any other software.
 pub fn of(program: &Program) -> Option<&Param> {
@@ -27,11 +24,15 @@ pub fn of(program: &Program) -> Option<&Param> {
     arguments.any(|argument| argument.ty == Type::Version).then_some(param)
 }
 
-/// Returns the version in a values file, unless an option or the environment overrides it.
-pub fn in_values_file(args: &RunOptions) -> Result<Option<String>> {
-    let is_overridden = args.set.iter().chain(&args.set_file).any(|pair| pair.starts_with("target="))
-        || std::env::vars_os().any(|(name, _)| name.eq_ignore_ascii_case("KUP_PARAM_target"));
-    let Some(file) = args.values.as_deref().filter(|_| !is_overridden) else { return Ok(None) };
+/// Returns the version of a command that has a values file, but no playbook. `--set` and the environment override the file.
+pub fn given_version(args: &RunOptions) -> Result<Option<String>> {
+    let variable = std::env::vars_os().find(|(name, _)| name.eq_ignore_ascii_case("KUP_PARAM_target"));
+    let variable = variable.map(|(_, value)| value.to_string_lossy().into_owned());
+    if let Some(version) = args.value(TARGET).map(str::to_string).or(variable) {
+        return Ok(Release::read(&version).is_ok().then_some(version));
+    }
+    let is_in_other_file = args.set_file.iter().any(|pair| sets(pair, TARGET));
+    let Some(file) = args.values.as_deref().filter(|_| !is_in_other_file) else { return Ok(None) };
 
     match values_file(file)?.shift_remove(TARGET).map(|value| value.written) {
         None => Ok(None),
@@ -66,7 +67,7 @@ pub fn resolve(
         }
     }
 
-    let cluster = KnownCluster::read(cx, &request.args).map_err(|error| {
+    let mut cluster = KnownCluster::read(cx, &request.args).map_err(|error| {
         error.hint(format!("kup reads the cluster to choose a {minor} patch; a full version avoids that"))
     })?;
 
@@ -78,6 +79,7 @@ pub fn resolve(
         return Ok(None);
     }
 
+    cluster.ask_nodes(cx, &request.args, &[minor]);
     let target = Target::choose(&cluster, &wanted)?;
     request.set(TARGET, &target.version, Origin::Set);
     Ok(Some(target))

@@ -1,13 +1,17 @@
 //! Chooses the exact version and the playbook of an upgrade. The checks of the playbook decide whether it is possible.
 
+use std::collections::BTreeSet;
+
+use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
 use dsl::written::Release;
-use stdlib::release::patches::{DEFAULT_AGE, Patches};
+use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
 
 use crate::library::shipped::{self, Shipped};
-use crate::options::RunOptions;
 use crate::options::stored::load_run_options;
+use crate::options::{RunOptions, Upgrade};
 use crate::plan::params::today;
+use crate::playbook::compile;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
@@ -26,15 +30,13 @@ pub struct Target {
     pub warning: Option<String>,
 }
 
-/// Reads the version on the command line.
-pub fn parse(text: &str) -> Result<Release> {
-    Release::read(text).map_err(|_| {
-        let error = Error::usage(format!("`{text}` is not a version such as `v1.37` or `v1.37.4`"));
-        match text.starts_with("std/") || text.ends_with(".kup") {
-            true => error.hint(format!("to run a playbook: `kup run {text}`")),
-            false => error.hint("`kup upgrade` lists the versions available for this cluster"),
-        }
-    })
+/// What decides the patch of a minor version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum PatchSource {
+    /// The package repositories of the nodes. kup's table serves if they do not answer.
+    Nodes,
+    /// Only kup's table, for a command that logs in to no node.
+    Table,
 }
 
 /// Fails if a kubeadm cluster is too old to reach the first release in kup's tables.
@@ -71,10 +73,9 @@ impl Target {
                 ));
             }
             (Release::Minor(minor), _) => {
-                let good = Patches::known().newest_good(*minor, DEFAULT_AGE, today()).map_err(|why| {
-                    Error::usage(why).hint(
-                        "specify the patch version too; `kup upgrade` lists the versions that kup knows",
-                    )
+                let good = newest_good(cluster, *minor).map_err(|why| {
+                    Error::usage(why)
+                        .hint("specify the patch version too; `kup upgrade` lists the available versions")
                 })?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
@@ -99,19 +100,57 @@ impl Target {
     }
 
     /// Returns the target of a command that names no playbook. A run that the command continues keeps its own.
-    pub fn resolve(cx: &Context, args: &RunOptions, key: Option<&str>, wanted: &Release) -> Result<Target> {
-        for (file, version) in of_earlier_runs(cx, args, key, wanted)? {
+    pub fn resolve(
+        cx: &Context,
+        upgrade: &Upgrade,
+        key: Option<&str>,
+        source: PatchSource,
+    ) -> Result<Target> {
+        let Upgrade { release, options, .. } = upgrade;
+        for (file, version) in of_earlier_runs(cx, options, key, release)? {
             if let Some(playbook) = shipped::at(file.as_ref()) {
                 return Ok(Target::new(playbook.name, version));
             }
         }
-        Target::choose(&read_cluster(cx, args)?, wanted)
+
+        let mut cluster = read_cluster(cx, options)?;
+        if let (Release::Minor(minor), PatchSource::Nodes) = (release, source) {
+            cluster.ask_nodes(cx, options, &[*minor]);
+        }
+        Target::choose(&cluster, release)
+    }
+
+    /// Returns the options of the run. Fails if its playbook has no parameter for an option such as `--way-back`.
+    pub fn options(&self, upgrade: &Upgrade) -> Result<RunOptions> {
+        let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
+        if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {
+            let option = param.replace('_', "-");
+            let path = playbook.path();
+            let message = format!("`--{option}` is not supported by std/{name}, the playbook for {version}");
+            let hint = format!("remove it; see `kup doc {path}` for the parameters and rollback options");
+            return Err(Error::usage(message).hint(hint));
+        }
+        Ok(upgrade.with(name, version))
     }
 
     fn new(playbook: &str, version: String) -> Target {
         // The tests of `kup upgrade` choose each of these playbooks.
         let playbook = shipped::all().find(|one| one.name == playbook).expect("kup ships the playbook");
         Target { playbook, version, reasons: Vec::new(), warning: None }
+    }
+}
+
+/// Returns the newest good patch of a minor version, by the nodes' repositories if they are known.
+fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice, String> {
+    let patches = Patches::known();
+    let by_table = patches.newest_good(minor, DEFAULT_AGE, today());
+    match (cluster.offered.get(&minor), by_table) {
+        (Some(Ok(offered)), _) => patches.newest_offered(minor, offered, DEFAULT_AGE, today()),
+        (Some(Err(cause)), Ok(choice)) => {
+            Ok(Choice { reason: format!("{}, according to kup's table; {cause}", choice.reason), ..choice })
+        }
+        (Some(Err(cause)), Err(why)) => Err(format!("{why}; {cause}")),
+        (None, by_table) => by_table,
     }
 }
 
@@ -141,7 +180,7 @@ pub(super) fn of_earlier_runs(
 
 /// Returns the target of a run, if it is the wanted one.
 fn matching_target(saved: &RunRecord, wanted: &Release) -> Option<String> {
-    let before = saved.plan().params.get("target")?.to_string();
+    let before = saved.plan().params.get(TARGET)?.to_string();
     let is_same = match (wanted, before.parse::<Version>()) {
         (Release::Patch(version), Ok(before)) => *version == before || *version == before.release(),
         (Release::Minor(minor), Ok(before)) => *minor == before.minor(),
@@ -156,11 +195,15 @@ pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
     let first = if cluster.kind == ClusterKind::Eks { now + 1 } else { now };
     let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
     let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
-    known.filter(move |minor| (first..=last).contains(&minor.minor)).filter(|minor| {
-        let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
-        let version = target.and_then(|target| target.version.parse::<Version>().ok());
-        version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
-    })
+    let offered = cluster.offered.iter().filter(|(_, patches)| patches.is_ok()).map(|(minor, _)| *minor);
+    BTreeSet::from_iter(known.chain(offered))
+        .into_iter()
+        .filter(move |minor| (first..=last).contains(&minor.minor))
+        .filter(|minor| {
+            let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
+            let version = target.and_then(|target| target.version.parse::<Version>().ok());
+            version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
+        })
 }
 
 /// Returns the suffix that a version of k3s or RKE2 lacks: the one that already runs, or that of the first build.

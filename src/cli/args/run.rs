@@ -9,13 +9,14 @@
 
 use std::path::PathBuf;
 
+use dsl::program::TARGET;
 use dsl::written::Release;
-use operations::Context;
-use operations::options::RunOptions;
 use operations::options::sim::{DEFAULT_SHAPE, is_shape_file};
+use operations::options::{Job, RunOptions, Upgrade, sets};
 use operations::plan::default_cluster;
 use operations::playbook::compile;
 use operations::upgrade::parameter;
+use operations::{Context, Error, Result};
 
 use super::whole_number;
 
@@ -50,7 +51,7 @@ pub(crate) struct RunArgs {
     /// Set a parameter to the contents of a file. Can be repeated.
     #[arg(long, value_name = "NAME=FILE")]
     pub(crate) set_file: Vec<String>,
-    /// Read settings and the connection from a TOML file; options and $KUP_PARAM_name override it.
+    /// Read settings, extensions and the connection from a TOML file; options and $KUP_PARAM_name override it.
     #[arg(long, value_name = "FILE")]
     pub(crate) values: Option<PathBuf>,
     /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.
@@ -106,6 +107,26 @@ fn version(text: &str) -> Result<String, &'static str> {
 }
 
 impl RunArgs {
+    /// Returns the version or the playbook, with its options.
+    pub(crate) fn job(&self) -> Result<Job> {
+        match self.options() {
+            RunOptions { file: Some(word), .. } if self.names_a_version() => {
+                self.upgrade(&word.to_string_lossy()).map(Job::Upgrade)
+            }
+            options => Ok(Job::Playbook(options)),
+        }
+    }
+
+    /// Returns the upgrade to a version with these options.
+    pub(crate) fn upgrade(&self, version: &str) -> Result<Upgrade> {
+        if let Some(other) = self.target.as_ref().filter(|_| Release::read(version).is_ok()) {
+            return Err(Error::usage(format!("two versions were given: `{version}` and `{other}`"))
+                .hint("remove one of them"));
+        }
+        let own_options = self.named_settings().into_iter().map(|(name, _)| name.to_string()).collect();
+        Upgrade::new(version, self.options(), own_options)
+    }
+
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
     pub(crate) fn names_a_version(&self) -> bool {
         let Some(word) = self.options().file else { return false };
@@ -130,7 +151,7 @@ impl RunArgs {
         let file = file.to_string_lossy().into_owned();
         let (playbook, target) = if self.names_a_version() { (sim, file) } else { (file, sim) };
         let is_playbook = playbook.ends_with(".kup") || playbook.starts_with("std/");
-        let has_target = self.set.iter().any(|pair| pair.starts_with("target="));
+        let has_target = self.set.iter().any(|pair| sets(pair, TARGET));
         if !is_playbook || has_target || version(&target).is_err() || is_shape_file(&target) {
             return;
         }
@@ -153,7 +174,7 @@ impl RunArgs {
     }
 
     /// Returns the settings that were given by their own option, such as `way_back` by `--way-back`, with their values.
-    pub(crate) fn named_settings(&self) -> Vec<(&'static str, String)> {
+    fn named_settings(&self) -> Vec<(&'static str, String)> {
         let settings = [
             ("window", self.window.clone()),
             ("failures", self.failures.map(|number| number.to_string())),
@@ -189,7 +210,7 @@ impl RunArgs {
             approval_codes,
         } = self.clone();
         let named = self.named_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
-        let target = target.map(|version| format!("target={version}"));
+        let target = target.map(|version| format!("{TARGET}={version}"));
         let set = target.into_iter().chain(named).chain(set).collect();
 
         RunOptions {

@@ -19,7 +19,6 @@ use operations::{Exit, Result, one_line};
 use serde::Serialize;
 use stdlib::release::{missing_release, support_ended};
 
-use super::version::with_target;
 use crate::cli::Cli;
 use crate::cli::args::RunArgs;
 use crate::report::plan::summary::cluster_heading;
@@ -60,8 +59,10 @@ struct Row {
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
 pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     let args = &typed.options();
-    let cluster = &read_cluster(&cli.context, args)?;
-    must_be_supported(cluster)?;
+    let mut cluster = read_cluster(&cli.context, args)?;
+    must_be_supported(&cluster)?;
+    cluster.ask_about_all_minors(&cli.context, args);
+    let cluster = &cluster;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
     let mut rows: Vec<Row> = reachable_minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();
@@ -161,7 +162,7 @@ impl Row {
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
-            with_target(args, &target.version, &target)
+            target.options(&args.upgrade(&target.version)?)
         });
         match args {
             Ok(args) => row.args = Some(args),

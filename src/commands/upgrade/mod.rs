@@ -6,12 +6,15 @@ pub(super) mod version;
 
 use std::path::Path;
 
+use dsl::program::TARGET;
+use operations::options::Upgrade;
 use operations::playbook::compile;
+use operations::upgrade::target::PatchSource;
 use operations::{Error, Exit, Result, shell_word};
 
 use super::run::NewRun;
 use crate::cli::Cli;
-use crate::cli::args::{PlanForm, RunArgs, RunCommand, UpgradeArgs};
+use crate::cli::args::{PlanForm, RunCommand, UpgradeArgs};
 use crate::report::plan::plan_value;
 use crate::run::findings::shows_summary;
 use crate::style::{CYAN, RESET, Style};
@@ -20,15 +23,17 @@ use crate::style::{CYAN, RESET, Style};
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     let needs_version = args.needs_version();
     let UpgradeArgs { dry_run, form, run: command } = args;
-    if command.args.options().file.is_some() {
+    let options = command.args.options();
+    if let Some(version) = &options.file {
+        let upgrade = command.args.upgrade(&version.to_string_lossy())?;
         return if dry_run || form.is_set() {
-            plan(cli, &command.args, &form, false)
+            plan(cli, &upgrade, &form, false)
         } else {
-            run(cli, command)
+            run(cli, &upgrade, command)
         };
     }
 
-    if let Some(version) = version::in_settings(&command.args.set) {
+    if let Some(version) = options.value(TARGET) {
         return Err(Error::usage("`kup upgrade` sets `target` itself")
             .hint(format!("pass the version as an argument: `kup upgrade {}`", shell_word(version))));
     }
@@ -41,15 +46,15 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
 }
 
 /// Shows the plan for a version.
-pub(super) fn plan(cli: &Cli, args: &RunArgs, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
-    let options = version::resolve(cli, args, None)?;
+pub(super) fn plan(cli: &Cli, upgrade: &Upgrade, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
+    let options = version::resolve(cli, upgrade, None, PatchSource::Nodes)?;
     same_as(cli, &(options.as_playbook().command("plan", &cli.context.global) + &form.words()));
     super::plan::plan(cli, &options, form, is_untrusted)
 }
 
 /// Upgrades the cluster to a version.
-pub(super) fn run(cli: &Cli, command: RunCommand) -> Result<Exit> {
-    let args = version::resolve(cli, &command.args, command.key.as_deref())?;
+pub(super) fn run(cli: &Cli, upgrade: &Upgrade, command: RunCommand) -> Result<Exit> {
+    let args = version::resolve(cli, upgrade, command.key.as_deref(), PatchSource::Nodes)?;
     let command = NewRun { args, ..NewRun::from(command) };
     same_as(cli, &run_line(cli, &command));
     cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;

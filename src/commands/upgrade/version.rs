@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use dsl::eval::Data;
+use dsl::program::TARGET;
 use dsl::value::Minor;
 use dsl::written::Release;
 use engine::params::{Origin, RawValue};
-use operations::library::shipped::Shipped;
-use operations::options::{RunOptions, UpgradeForm};
+use operations::options::{Job, RunOptions, Upgrade};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::playbook::compile;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::KnownCluster;
-use operations::upgrade::parameter::{self, TARGET};
-use operations::upgrade::target::{self, Target};
+use operations::upgrade::parameter;
+use operations::upgrade::target::{PatchSource, Target};
 use operations::{Error, Result, one_line};
 use stdlib::release::support_ended;
 
@@ -22,34 +22,27 @@ use crate::cli::Cli;
 use crate::cli::args::RunArgs;
 use crate::style::{BOLD, RESET};
 
-/// Returns the options for a version, or for a playbook.
+/// Returns the options for a version, or for a playbook. It logs in to no node.
 pub(crate) fn or_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
-    let options = args.options();
-    if options.file.is_none() {
-        return Err(Error::usage("no version or playbook was given")
-            .hint("add one, such as `v1.37` or `std/os-patch`"));
+    match args.job()? {
+        Job::Upgrade(upgrade) => resolve(cli, &upgrade, None, PatchSource::Table),
+        Job::Playbook(options) if options.file.is_some() => Ok(options),
+        Job::Playbook(_) => Err(Error::usage("no version or playbook was given")
+            .hint("add one, such as `v1.37` or `std/os-patch`")),
     }
-    if args.names_a_version() { resolve(cli, args, None) } else { Ok(options) }
 }
 
-/// Returns the options of the upgrade to the version in `args`. An open upgrade, or the run with `key`, keeps its target.
-pub(super) fn resolve(cli: &Cli, args: &RunArgs, key: Option<&str>) -> Result<RunOptions> {
+/// Returns the options of an upgrade. An open upgrade, or the run with `key`, keeps its target.
+pub(super) fn resolve(
+    cli: &Cli,
+    upgrade: &Upgrade,
+    key: Option<&str>,
+    source: PatchSource,
+) -> Result<RunOptions> {
     compile::open_project(Path::new("."))?;
-    let mut options = args.options();
-    let typed = options.file.take().unwrap_or_default().to_string_lossy().into_owned();
-    let wanted = target::parse(&typed)?;
-    if let Some(other) = &args.target {
-        return Err(Error::usage(format!("two versions were given: `{typed}` and `{other}`"))
-            .hint("remove one of them"));
-    }
-    if let Some(other) = in_settings(&args.set) {
-        return Err(Error::usage(format!("the version `{}` already sets `target`", one_line(&typed)))
-            .hint(format!("remove `--set target={}`", one_line(other))));
-    }
-
-    let target = Target::resolve(&cli.context, &options, key, &wanted)?;
-    let options = with_target(args, &typed, &target)?;
-    explain(cli, &target, wanted.minor());
+    let target = Target::resolve(&cli.context, upgrade, key, source)?;
+    let options = target.options(upgrade)?;
+    explain(cli, &target, upgrade.release.minor());
     Ok(options)
 }
 
@@ -91,7 +84,8 @@ pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result
             return Ok(());
         }
     }
-    let Ok(cluster) = KnownCluster::read(&cli.context, &request.args) else { return Ok(()) };
+    let Ok(mut cluster) = KnownCluster::read(&cli.context, &request.args) else { return Ok(()) };
+    cluster.ask_about_all_minors(&cli.context, &request.args);
 
     let current = format!("{}: {}", cluster.name, ClusterSummary::of(&cluster.inventory));
     let choices = parameter::choices(&cluster, &request.args);
@@ -146,30 +140,4 @@ fn explain(cli: &Cli, target: &Target, minor: Minor) {
     } else if let Some(warning) = &target.warning {
         cli.console.warn(warning);
     }
-}
-
-/// Returns the version in `--set target=VERSION`.
-pub(super) fn in_settings(set: &[String]) -> Option<&str> {
-    set.iter().find_map(|pair| pair.strip_prefix("target="))
-}
-
-/// Returns the options of the run for a target, which the user has written as `typed`.
-/// Fails if its playbook has no parameter for an option such as `--way-back`.
-pub(super) fn with_target(args: &RunArgs, typed: &str, target: &Target) -> Result<RunOptions> {
-    let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = target;
-    let mut form = UpgradeForm { version: typed.to_string(), target: version.clone(), options: Vec::new() };
-    for (param, _) in args.named_settings() {
-        if !compile::has_param(playbook, param) {
-            let option = param.replace('_', "-");
-            let path = playbook.path();
-            let message = format!("`--{option}` is not supported by std/{name}, the playbook for {version}");
-            let hint = format!("remove it; see `kup doc {path}` for the parameters and rollback options");
-            return Err(Error::usage(message).hint(hint));
-        }
-        form.options.push(param.to_string());
-    }
-
-    let mut options = args.options();
-    options.set.insert(0, format!("target={version}"));
-    Ok(RunOptions { file: Some(Path::new("std").join(name)), upgrade: Some(form), ..options })
 }

@@ -408,7 +408,7 @@ impl PlanView<'_> {
         }
 
         appendix.heading("Steps");
-        appendix.paragraph(&format!("The SHA-256 of the plan is {}.", self.planned.hash()));
+        appendix.paragraph(&format!("The hash of the plan is {}.", self.planned.hash()));
         appendix.code(&self.steps());
     }
 }

@@ -17,7 +17,7 @@ mod step_commands;
 pub(crate) mod summary;
 pub(crate) mod verdict;
 
-use dsl::value::{Value, Version};
+use dsl::value::Version;
 use engine::component::versioned;
 use engine::plan::{self, Work};
 use engine::problem::Accepted;
@@ -25,6 +25,7 @@ use indexmap::IndexSet;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::slow_lines;
+use operations::plan::hash::SHOWN_DIGITS;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
@@ -63,7 +64,7 @@ impl PlanView<'_> {
         let run = self.args.command("run", self.global);
         format!(
             "{run} --plan {}",
-            plan_value(&self.planned.hash()[..12], Reviewed::of(self.planned).as_ref())
+            plan_value(&self.planned.hash()[..SHOWN_DIGITS], Reviewed::of(self.planned).as_ref())
         )
     }
 
@@ -82,7 +83,7 @@ impl PlanView<'_> {
 
     /// Returns the version of the cluster and the target, if the plan upgrades it.
     pub(crate) fn upgrade(&self) -> Option<(&Version, &Version)> {
-        let Some(Value::Version(target)) = self.planned.plan.params.get("target") else { return None };
+        let target = self.planned.plan.target()?;
         let inventory = &self.planned.session.inventory;
         let mut now = inventory.version.as_ref()?;
         if now >= target {

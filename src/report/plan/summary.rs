@@ -281,7 +281,7 @@ impl PlanView<'_> {
         }
         let params = &self.planned.plan.params;
         let now = self.planned.session.inventory.version.as_ref();
-        let is_patch = matches!((params.get("target"), now), (Some(Value::Version(to)), Some(now)) if to.minor() == now.minor());
+        let is_patch = self.planned.plan.target().zip(now).is_some_and(|(to, now)| to.minor() == now.minor());
         if !later.is_empty() && !is_patch && params.get("way_back") == Some(&Value::Duration(0)) {
             let text = "with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`";
             section.lines.push(Line::of(text));

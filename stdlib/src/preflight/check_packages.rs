@@ -4,7 +4,9 @@
 //! repository. The check also verifies that the signing key of the repository has not expired, which otherwise
 //! only the package manager would report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use runtime::port::Ports;
 
 use crate::components::installers::is_kubeadm;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
@@ -60,6 +62,43 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings
         .conclude(summary, "fix the package repository on these nodes, or choose a different version")
         .map_err(|failure| Failure { class, busy: busy && is_transient, culprit: absence, ..failure })
+}
+
+/// Returns the patches of a minor version that all nodes with packages can install, or why there are none. `base` is a mirror. A
+/// node that does not answer is left to `check packages`.
+#[runtime::boxed]
+pub async fn common_patches(
+    ports: &Ports,
+    inventory: &Inventory,
+    minor: Minor,
+    base: Option<&str>,
+) -> Result<BTreeSet<Version>, String> {
+    let nodes = inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
+    let mut hosts: Vec<Host> = nodes.map(|node| Host::on(ports, node)).collect();
+    hosts.retain(|host| host.packages().is_some() && !host.has_kubeadm_files());
+    let answers = together(hosts.iter().map(|host| patches_of(host, minor, base)).collect()).await;
+
+    let mut common: Option<BTreeSet<Version>> = None;
+    let mut cause = "the nodes do not install Kubernetes from packages".to_string();
+    for (host, answer) in hosts.iter().zip(answers) {
+        match answer {
+            Ok(own) => common.get_or_insert_with(|| own.clone()).retain(|version| own.contains(version)),
+            Err(failure) => cause = format!("{}: {}", host.name, failure.message),
+        }
+    }
+    let common = common.ok_or(cause)?;
+    if common.is_empty() {
+        Err(format!("no {minor} patch is in the repositories of all nodes"))
+    } else {
+        Ok(common)
+    }
+}
+
+async fn patches_of(host: &Host, minor: Minor, base: Option<&str>) -> Result<BTreeSet<Version>> {
+    let packages = Packages::of(host).await?;
+    let offered = OfferedVersions::of(&packages.offered(&KUBERNETES.map(String::from), minor, base).await?);
+    let patches = offered.0.values().flatten().filter(|one| one.minor() == minor && !one.is_prerelease());
+    Ok(patches.filter(|one| offered.has(one)).cloned().collect())
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
@@ -284,6 +323,33 @@ mod tests {
             fixture.sent().lines().take(3).collect::<Vec<_>>(),
             sent.map(|line| format!("n1: {line}"))
         );
+    }
+
+    #[tokio::test]
+    async fn finds_the_patches_that_all_nodes_can_install() {
+        let file = "/var/lib/apt/lists/partial/kup-packages-v1.34";
+        let lagging = |index: &str| {
+            let fixture = apt("").on("n2").file("/etc/apt/sources.list.d/kubernetes.list", LIST);
+            fixture.file(file, index).says(HELPER, "").says(&format!("rm -f {file}"), "")
+        };
+        let mut inventory = Inventory::default();
+        for name in ["n1", "n2"] {
+            let node = Node {
+                name: name.into(),
+                ssh: name.into(),
+                packages: Some(PackageManager::Apt),
+                ..Node::default()
+            };
+            inventory.nodes.insert(name.into(), node);
+        }
+        let common = async |index: String| {
+            common_patches(&lagging(&index).ports(None), &inventory, "v1.34".parse().unwrap(), None).await
+        };
+
+        let only_old = Ok(BTreeSet::from(["v1.34.3".parse().unwrap()]));
+        assert_eq!(common(index().replace("1.34.4", "1.34.2")).await, only_old);
+        assert_eq!(common(index().replacen("1.34.4", "1.34.2", 1)).await, only_old);
+        assert!(common(String::new()).await.unwrap_err().contains("no v1.34 patch"));
     }
 
     #[tokio::test]

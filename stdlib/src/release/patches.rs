@@ -1,6 +1,7 @@
-//! Chooses the newest good patch of a minor: the newest one in `patches.toml` that is not known as bad and not too young.
+//! Chooses the newest good patch of a minor: the newest one in the nodes' repositories, or else in `patches.toml`, that is not
+//! known as bad and not too young.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dsl::value::{Minor, Version};
@@ -40,8 +41,6 @@ pub struct Patches {
 pub struct Choice {
     /// The patch.
     pub version: Version,
-    /// The day of its release.
-    pub released: Date,
     /// Why kup has chosen it, and not a newer one. It is the end of a sentence that begins with "the version is".
     pub reason: String,
     /// Why newer fixes may be missing: the table is old, or the minor has no support any more.
@@ -57,19 +56,55 @@ impl Patches {
     /// Returns the newest patch of a minor that is not known as bad, and has at least this age. Fails with the reason if
     /// there is none.
     pub fn newest_good(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
+        let choice = self.choose(minor, self.of(minor).map(|(version, _)| version), age, today, "")?;
+        Ok(Choice {
+            warning: self.end_of_life(minor).or_else(|| self.may_lack_patch(minor, today)),
+            ..choice
+        })
+    }
+
+    /// Does the same for the patches that the nodes can install. One that is newer than the table has no known age or bugs, and
+    /// is usable.
+    pub fn newest_offered(
+        &self,
+        minor: Minor,
+        offered: &BTreeSet<Version>,
+        age: Duration,
+        today: Date,
+    ) -> Result<Choice, String> {
+        let newest_known = self.of(minor).next_back().map(|(version, _)| version);
+        let among = if newest_known == offered.last() { "" } else { " that the nodes can install" };
+        let mut choice = self.choose(minor, offered.iter(), age, today, among)?;
+        if Some(&choice.version) > newest_known {
+            let until = self.known_until;
+            choice.reason +=
+                &format!("; it is newer than kup's patch table ({until}), so kup knows nothing about it");
+        }
+        Ok(Choice { warning: self.end_of_life(minor), ..choice })
+    }
+
+    /// Returns the last good one of some patches. `among` describes them.
+    fn choose<'v>(
+        &self,
+        minor: Minor,
+        patches: impl DoubleEndedIterator<Item = &'v Version>,
+        age: Duration,
+        today: Date,
+        among: &str,
+    ) -> Result<Choice, String> {
         let mut left_out = Vec::new();
-        for (version, released) in self.of(minor).rev() {
-            let is_young = time_between(*released, today).is_none_or(|time| time < age);
+        for version in patches.rev() {
+            let released = self.released.get(version);
+            let young = released.filter(|day| time_between(**day, today).is_none_or(|time| time < age));
             if let Some(why) = self.why_bad(version) {
                 left_out.push(format!("{version} {why}"));
-            } else if is_young {
+            } else if let Some(day) = young {
                 let days = age.as_secs().div_ceil(DAY);
-                left_out.push(format!("{version} ({released}) is less than {days}d old"));
+                left_out.push(format!("{version} ({day}) is less than {days}d old"));
             } else {
-                left_out.insert(0, format!("the latest usable {minor} patch, released on {released}"));
-                let reason = left_out.join("; ");
-                let warning = self.warning(minor, today);
-                return Ok(Choice { version: version.clone(), released: *released, reason, warning });
+                let date = released.map(|day| format!(", released on {day}")).unwrap_or_default();
+                left_out.insert(0, format!("the latest usable {minor} patch{among}{date}"));
+                return Ok(Choice { version: version.clone(), reason: left_out.join("; "), warning: None });
             }
         }
         Err(match left_out.is_empty() {
@@ -91,11 +126,13 @@ impl Patches {
         self.released.iter().filter(move |(version, _)| version.minor() == minor && !version.is_prerelease())
     }
 
-    fn warning(&self, minor: Minor, today: Date) -> Option<String> {
+    fn end_of_life(&self, minor: Minor) -> Option<String> {
+        let eol = RELEASES.of(minor)?.eol.filter(|eol| *eol < self.known_until)?;
+        Some(format!("{minor} reached end of life on {eol} and receives no more patches"))
+    }
+
+    fn may_lack_patch(&self, minor: Minor, today: Date) -> Option<String> {
         let until = self.known_until;
-        if let Some(eol) = RELEASES.of(minor).and_then(|release| release.eol).filter(|eol| *eol < until) {
-            return Some(format!("{minor} reached end of life on {eol} and receives no more patches"));
-        }
         self.is_old(today)
             .then(|| format!("kup's patch table is from {until}, so {minor} may have a newer patch"))
     }
@@ -137,8 +174,6 @@ fn time_between(first: Date, last: Date) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
@@ -189,6 +224,28 @@ mod tests {
         assert_eq!(newest, RELEASES.upgrade_releases().releases);
         for minor in newest.iter().map(Version::minor) {
             assert!(TABLE.of(minor).map(|(_, day)| day).is_sorted(), "{minor}");
+        }
+    }
+
+    #[test]
+    fn the_nodes_decide_today_and_in_a_year() {
+        let choose = |offered: &str, today: &str| {
+            let offered: BTreeSet<Version> = offered.split(' ').map(|text| text.parse().unwrap()).collect();
+            let minor = offered.first().unwrap().minor();
+            Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today.parse().unwrap()).unwrap()
+        };
+        for (offered, today, version, is_unknown) in [
+            ("v1.34.2 v1.34.3", "2027-01-03", "v1.34.3", false),
+            ("v1.33.3 v1.33.4", "2027-01-03", "v1.33.4", false),
+            ("v1.36.7 v1.36.8", "2026-12-09", "v1.36.7", false),
+            ("v1.37.4", "2028-01-03", "v1.37.4", false),
+            ("v1.37.4 v1.37.99", "2028-01-03", "v1.37.99", true),
+            ("v1.99.0 v1.99.1", "2028-01-03", "v1.99.1", true),
+        ] {
+            let choice = choose(offered, today);
+            assert_eq!(choice.version.to_string(), version);
+            assert_eq!(choice.reason.contains("kup knows nothing about it"), is_unknown, "{choice:?}");
+            assert!(!choice.warning.unwrap_or_default().contains("may have a newer patch"));
         }
     }
 }

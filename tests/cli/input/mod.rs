@@ -4,6 +4,7 @@ mod input_files;
 mod invalid_arguments;
 mod misplaced_node;
 mod parameters;
+mod portable_request;
 mod record_parameters;
 mod saved_files;
 mod settings;

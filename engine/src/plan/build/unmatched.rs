@@ -37,7 +37,8 @@ pub fn unmatched_attachments(
 
     let mut errors = Vec::new();
     for (planned, written) in plan.attachments.iter().zip(&program.attachments) {
-        if misses(planned) && knows_all_nodes {
+        let is_for_other_playbooks = written.is_optional && planned.points == 0;
+        if misses(planned) && knows_all_nodes && !is_for_other_playbooks {
             errors.push(no_match(planned, written, inventory));
         }
     }

@@ -461,7 +461,7 @@ impl Access {
     /// Returns the keys that a values file also has. With `serde(flatten)`, errors would lose their line numbers.
     fn connection(&self, folder: &Path) -> Connection {
         let Access { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } = self.clone();
-        Connection { kubeconfig, context, ssh, ssh_config, hosts }.resolved(folder)
+        Connection { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
     }
 
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.

@@ -9,7 +9,7 @@ use engine::params::GivenValue;
 use toml::Spanned;
 
 use super::{Fleet, Mistake, check_text, mistake};
-use crate::options::RunOptions;
+use crate::options::{RunOptions, split_setting};
 use crate::plan::request::playbook_dir;
 use crate::plan::{logins, params};
 use crate::playbook::compile;
@@ -66,7 +66,7 @@ impl Fleet {
             let RunOptions { file, path, with, .. } = self.args_of(cluster, &self.folder);
             compile::read(&file.unwrap_or_default(), &path, &with)
         });
-        let values = self.set.iter().filter_map(|pair| pair.split_once('='));
+        let values = self.set.iter().filter_map(|pair| split_setting(pair));
         let values: params::Given =
             values.map(|(name, text)| (name.to_string(), GivenValue::set(text))).collect();
         let file = self.file.display();

@@ -10,6 +10,7 @@ use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
+use engine::effects::{Answer, Change, Effects};
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
@@ -20,7 +21,6 @@ use stdlib::args::{UpgradeRange, VerbArgs, VersionSkewArgs};
 
 use self::selection::Selection;
 use crate::plan::laws;
-use crate::plan::own_commands::{Answer, OwnCommands};
 use crate::wording::count;
 
 /// The numbers of nodes of an example cluster.
@@ -383,7 +383,7 @@ fn upgrades_by_command(step: &Step, target: &Version) -> Answer {
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
     let mut given = step.args_with(Role::Command).chain(step.args_with(Role::Content));
     let has_release = given.any(|value| value.to_string().contains(&release));
-    match OwnCommands::of_line(step).upgrade_a_control_plane() {
+    match Effects::of(step, None).does(Change::ControlPlane) {
         Answer::Unknown if !has_release => Answer::No,
         answer => answer,
     }

@@ -7,8 +7,8 @@ use stdlib::playbook_id::PlaybookId;
 
 use super::{abort_command, changed_nodes, is_on_cluster, is_replaced, is_upgrade, unfinished};
 use crate::files::paths::absolute;
-use crate::options::RunOptions;
 use crate::options::stored::has_playbook_of;
+use crate::options::{RunOptions, sets};
 use crate::plan::planning::Planned;
 use crate::plan::request::RunRequest;
 use crate::playbook::compile;
@@ -70,8 +70,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     }
     let params = &program.as_ref().unwrap_or(&request.program).params;
     let is_omitted = |pair: &String| {
-        let name = pair.split('=').next().unwrap_or_default().trim();
-        !given.contains_key(name) && params.iter().any(|param| param.name == name)
+        params.iter().any(|param| sets(pair, &param.name) && !given.contains_key(&param.name))
     };
     args.set.extend(first.set.into_iter().filter(is_omitted));
     args.set_file.extend(first.set_file.into_iter().filter(is_omitted));
@@ -194,7 +193,7 @@ fn must_not_override(
 
 /// Returns whether a run has upgraded a component with `way_back`, and can still restore it.
 fn has_rollback_window(saved: &RunRecord) -> bool {
-    saved.plan().params.get("way_back").is_some_and(|time| time.to_string() != "0s")
+    saved.plan().has_rollback_window()
         && ChangingRun::so_far(saved).is_some_and(|run| run.has_changed_versions())
         && saved.scheduler().point_of_no_return().is_none()
 }

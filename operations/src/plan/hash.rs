@@ -1,0 +1,129 @@
+//! The hash that `--plan` approves. It has the paths as they were written, so it holds in any checkout. A review can be days old and
+//! from another machine, so the hash itself also shows what has changed since.
+//!
+//! Its 64 digits are those of the plan's SHA-256, except for the 20 after the first 12: a [`Locator`] for the settings, one for the
+//! files, two digits for the changed nodes, and two that tell this form from the plain SHA-256 of kup 0.8.0.
+
+use std::collections::BTreeSet;
+
+use engine::plan::{self, Plan, WrittenPaths};
+use stdlib::playbook_id::PlaybookId;
+
+use crate::digest::digest;
+
+/// The digits that identify a plan.
+const PLAN_DIGITS: usize = 12;
+
+/// The digits that a suggested command has.
+pub const SHOWN_DIGITS: usize = 32;
+
+/// The largest prime with four hex digits.
+const PRIME: u64 = 65_521;
+
+/// Two sums over some named values. If one value changes, the second sum changes by a multiple of the first one's change, and the
+/// factor stands for its name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Locator(u64, u64);
+
+impl Locator {
+    fn of(values: &[(String, String)]) -> Locator {
+        let mut sums = Locator(0, 0);
+        for (name, value) in values {
+            let own = number(&format!("{name}={value}"));
+            sums = Locator((sums.0 + own) % PRIME, (sums.1 + own * number(name)) % PRIME);
+        }
+        sums
+    }
+
+    fn parse(digits: &str) -> Option<Locator> {
+        let sum = |digits: &str| Some(u64::from_str_radix(digits, 16).ok()? % PRIME);
+        Some(Locator(sum(&digits[..4])?, sum(&digits[4..])?))
+    }
+
+    /// Describes how some values differ from these. `kind` is the word for one of them.
+    fn change(self, now: &[(String, String)], kind: &str) -> Option<String> {
+        let new = Some(Locator::of(now)).filter(|new| *new != self)?;
+        let (first, second) = ((PRIME + new.0 - self.0) % PRIME, (PRIME + new.1 - self.1) % PRIME);
+        Some(match now.iter().find(|(name, _)| first * number(name) % PRIME == second) {
+            Some((name, _)) => format!("the {kind} `{name}`"),
+            None => format!("several {kind}s"),
+        })
+    }
+}
+
+fn number(text: &str) -> u64 {
+    u64::from_str_radix(&digest(text)[..8], 16).unwrap_or_default() % PRIME
+}
+
+/// The inputs of a plan that a refusal can name.
+struct Parts {
+    settings: Vec<(String, String)>,
+    files: Vec<(String, String)>,
+    nodes: String,
+}
+
+impl Parts {
+    fn of(plan: &Plan, paths: &WrittenPaths) -> Parts {
+        let settings = plan
+            .params
+            .iter()
+            .map(|(name, value)| (name.clone(), paths.restore(&value.to_string()).into_owned()));
+        let files =
+            plan.files.hashes.iter().map(|(path, hash)| (paths.restore(path).into_owned(), hash.clone()));
+        let changes = plan.steps.iter().filter(|step| step.changes());
+        let nodes: BTreeSet<&str> = changes.filter_map(|step| step.node.as_deref()).collect();
+        Parts {
+            settings: settings.collect(),
+            files: files.collect(),
+            nodes: digest(&Vec::from_iter(nodes).join(" "))[..2].to_string(),
+        }
+    }
+}
+
+/// Returns the hash of a plan.
+pub(super) fn of(plan: &Plan, paths: &WrittenPaths) -> String {
+    let whole = plan::portable_digest(plan, paths);
+    let parts = Parts::of(plan, paths);
+    let mut hash = whole[..PLAN_DIGITS].to_string();
+    for Locator(first, second) in [Locator::of(&parts.settings), Locator::of(&parts.files)] {
+        hash += &format!("{first:04x}{second:04x}");
+    }
+    hash += &parts.nodes;
+    format!("{hash}{:.2}{}", digest(&hash), &whole[SHOWN_DIGITS..])
+}
+
+/// Returns the hashes that kup 0.8.0 may have printed for a plan.
+pub(super) fn of_older_kup(plan: &Plan) -> Vec<String> {
+    let mut hashes = vec![plan::digest(plan)];
+    // That playbook lacked the setting.
+    if PlaybookId::of(&plan.title) == PlaybookId::BuiltIn("etcd-backup") {
+        let mut old = plan.clone();
+        old.params.shift_remove("snapshots");
+        hashes.push(plan::digest(&old));
+    }
+    hashes
+}
+
+/// Names what has changed since a review, unless its hash is too short or too old for this. `reviewed` has only hex digits.
+pub(super) fn changes(reviewed: &str, plan: &Plan, paths: &WrittenPaths) -> Option<String> {
+    let (start, check) = reviewed.get(..SHOWN_DIGITS)?.split_at(SHOWN_DIGITS - 2);
+    if !digest(start).starts_with(check) {
+        return None;
+    }
+    let (settings, rest) = start[PLAN_DIGITS..].split_at(8);
+    let (files, nodes) = rest.split_at(8);
+
+    let now = Parts::of(plan, paths);
+    let mut changed = Vec::from_iter(Locator::parse(settings)?.change(&now.settings, "setting"));
+    changed.extend(Locator::parse(files)?.change(&now.files, "file"));
+    if nodes != now.nodes {
+        changed.push("the nodes that it changes".to_string());
+    }
+    if changed.is_empty() {
+        changed.push(
+            "its steps, through the playbook, the accepted findings, kup's version or the cluster's state"
+                .to_string(),
+        );
+    }
+    Some(changed.join(" and "))
+}

@@ -1,0 +1,101 @@
+//! The same command and the same values file work in any checkout, and for any playbook.
+
+use crate::support::Kup;
+
+const SIM: &str = "--sim 1+1@v1.36.8";
+const MANIFEST: &str =
+    "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: cni, namespace: kube-system}\ndata: {mtu: '1450'}\n";
+
+fn checkout() -> Kup {
+    Kup::new()
+        .with("etc/prod.toml", "addons = ['cni.yaml']\nsnapshots = 'vault'\n")
+        .with("etc/cni.yaml", MANIFEST)
+}
+
+#[test]
+fn an_approved_plan_runs_in_another_checkout_and_names_what_has_changed() {
+    let job = format!("v1.37.4 {SIM} --values etc/prod.toml");
+    let plan = checkout().run(&format!("plan {job}")).exits(0).stderr;
+    let value = plan.split(" --plan ").nth(1).unwrap().split_whitespace().next().unwrap();
+    let upgrade = format!("upgrade {job} --yes --plan {value}");
+
+    let edited = checkout().with("etc/cni.yaml", MANIFEST.replace("1450", "9000"));
+    edited.run(&upgrade).exits(4).says("the plan has changed in the file `cni.yaml`");
+    checkout()
+        .run(&format!("{upgrade} --set soak=1m"))
+        .exits(4)
+        .says("the plan has changed in the setting `soak`");
+    checkout().run(&upgrade.replace("1+1", "1+2")).exits(4).says("the nodes that it changes");
+    checkout().run(&upgrade).exits(0);
+}
+
+#[test]
+fn a_hash_with_absolute_paths_still_works_in_its_directory() {
+    let kup = checkout();
+    let backup = format!("run std/etcd-backup {SIM} --set into=vault --yes");
+    kup.run(&backup).exits(0);
+    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().file_name();
+    let store = runtime::journal::Store::new(kup.state());
+    let mut plan = store.get(run.to_str().unwrap()).unwrap().load().unwrap().plan;
+
+    // kup 0.8.0 hashed the plan as it is stored, and this playbook lacked a setting.
+    plan.params.shift_remove("snapshots");
+    let old = format!("{backup} --plan {}", engine::plan::digest(&plan));
+    kup.run(&old).exits(0);
+    checkout().run(&old).exits(4).says("its hash is");
+}
+
+#[test]
+fn a_backup_goes_to_the_snapshot_directory_unless_into_is_given() {
+    for (options, directory) in [("", "etc/vault"), ("--set into=other", "other")] {
+        let plan = checkout()
+            .run(&format!("plan std/etcd-backup {SIM} --values etc/prod.toml {options} --json"))
+            .exits(0);
+        assert!(plan.json()[0]["params"]["into"].as_str().unwrap().ends_with(directory), "{plan:?}");
+    }
+}
+
+#[test]
+fn the_extensions_in_a_values_file_apply_where_they_fit() {
+    let site = "param ticket: string\nat stage workers { before { read command \"echo ${ticket} ${target}\" on=local } }\n";
+    let balancer = "lb_leave = 'lb-leave'\nlb_join = 'lb-join'\n";
+    let kup = Kup::new()
+        .with("etc/site.kup", site)
+        .with(
+            "etc/all.toml",
+            format!("with = ['site.kup', 'std/load-balancer']\nticket = 'CHG-1'\n{balancer}"),
+        )
+        .with("built-in.toml", format!("with = ['std/load-balancer']\n{balancer}"))
+        .with("without.toml", balancer)
+        .with("typo.toml", "with = ['typo.kup']")
+        .with("typo.kup", "at outage where pool == \"storge\" { before { read command \"true\" } }\n");
+
+    let plan = kup.run(&format!("plan v1.37.4 {SIM} --values etc/all.toml --steps")).exits(0);
+    let plan = plan.prints("lb-leave w1").prints("echo CHG-1");
+    let next = plan.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
+    kup.enter(&format!("{next} --yes")).exits(0);
+
+    let backup = |file: &str| kup.run(&format!("plan std/etcd-backup {SIM} --values {file}")).exits(0);
+    backup("etc/all.toml").says("so it runs without them");
+    backup("built-in.toml").says("matches nothing in this playbook");
+    backup("without.toml").says("does not use: lb_");
+    kup.run(&format!("plan v1.37.4 {SIM} --values typo.toml")).exits(4).says("matches no node");
+}
+
+#[test]
+fn an_option_overrides_the_target_in_a_values_file() {
+    let kup = Kup::new().with("v.toml", "target = 'v1.37.4'");
+    let plan = kup.run(&format!("plan {SIM} --values v.toml --set target=v1.37.3 --json")).exits(0);
+    assert_eq!(plan.json()[0]["params"]["target"], "v1.37.3");
+}
+
+#[test]
+fn an_unknown_setting_suggests_related_ones() {
+    for (name, related) in
+        [("timeout", "drain_timeout"), ("grace_period", "grace"), ("rollback_window", "way_back")]
+    {
+        let said =
+            Kup::new().run(&format!("plan v1.37.4 {SIM} --set {name}=1m")).exits(2).says(related).stderr;
+        assert!(said.contains("related parameters") && !said.contains("snapshots"), "{said}");
+    }
+}
