@@ -412,6 +412,7 @@ mod tests {
             role: None,
         };
         Program {
+            brackets: Vec::new(),
             recovery: None,
             node_test: None,
             records: None,

@@ -189,6 +189,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let params = IndexMap::new();
     let origins = IndexMap::new();
     Plan {
+        brackets: Vec::new(),
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),

@@ -92,6 +92,7 @@ pub(crate) fn plan() -> Plan {
         steps: vec![undo.clone()],
     };
     Plan {
+        brackets: Vec::new(),
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),

@@ -316,6 +316,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
         role: None,
     };
     Program {
+        brackets: Vec::new(),
         recovery: None,
         node_test: None,
         records: None,

@@ -237,6 +237,7 @@ pub(super) fn undo_step() -> UndoStep {
 pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
+            brackets: Vec::new(),
             spare: Vec::new(),
             triggers: Vec::new(),
             handlers: Default::default(),
