@@ -8,7 +8,6 @@ pub mod checkpoint;
 pub mod checkpoint_schedule;
 pub mod claim;
 pub mod component;
-pub mod effects;
 pub mod event;
 pub mod exceptions;
 pub mod harm;

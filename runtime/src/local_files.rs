@@ -10,9 +10,9 @@ use std::sync::{Mutex, PoisonError};
 
 use dsl::program::{Kind, Role};
 use dsl::value::Value;
-use engine::effects::Effects;
 use engine::hash::Sha256;
 use engine::local_path;
+use engine::plan::effects::Effects;
 use engine::plan::{LocalFiles, Plan, Step};
 use engine::problem::Failure;
 use engine::shell::{commands_in, is_shell};

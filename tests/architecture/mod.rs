@@ -119,7 +119,10 @@ fn the_engine_knows_no_verb_by_name() {
     lines.retain(|(file, _, line)| {
         // `soak` is also the name of a setting.
         let is_setting = line.contains("params.get(\"soak\")");
-        !file.ends_with("plan/old_plans.rs") && !is_setting && names.iter().any(|name| line.contains(name))
+        // `install` is also the name of a binary.
+        let has_other_names =
+            file.ends_with("plan/old_plans.rs") || file.ends_with("plan/effects/binaries.rs");
+        !has_other_names && !is_setting && names.iter().any(|name| line.contains(name))
     });
     assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");
 }

@@ -13,6 +13,7 @@ mod branch;
 mod build;
 mod digest;
 mod drains;
+pub mod effects;
 mod expected_work;
 mod gates;
 mod lanes;

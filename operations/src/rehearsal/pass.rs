@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use dsl::program::{ExprKind, Program};
 use dsl::value::Value;
-use engine::effects::{Answer, Change};
 use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
+use engine::plan::effects::{Answer, Change};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
 use engine::problem::Failure;
 use engine::sent::Sent;

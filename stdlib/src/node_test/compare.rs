@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use engine::effects::{self, Answer};
 use engine::node_test::Facts;
+use engine::plan::effects::{self, Answer};
 
 use super::facts::{
     self, ADDRESS, AT_BOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER, HOST_PORT, KUBELET,

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use engine::effects::{Answer, Change, Effects};
 use engine::node_test::Facts;
+use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, StepId};
 use indexmap::{IndexMap, IndexSet};
 use runtime::local_files;

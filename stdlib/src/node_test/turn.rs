@@ -5,7 +5,7 @@ use std::path::Path;
 
 use dsl::program::{Kind, Property, Role};
 use engine::claim::Name;
-use engine::effects::{Answer, Change, Effects};
+use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use runtime::local_files;
 

@@ -6,7 +6,7 @@ use dsl::program::{self, HookSubject};
 use dsl::value::Value;
 
 use super::{Draft, Frame};
-use crate::effects::{Answer, Change, Effects};
+use crate::plan::effects::{Answer, Change, Effects};
 use crate::plan::placeholders::{mark, unmarked};
 use crate::plan::{Hook, Plan, ScopeId, Step};
 

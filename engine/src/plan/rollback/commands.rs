@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
-use crate::effects::{Answer, Change, Effects};
+use crate::plan::effects::{Answer, Change, Effects};
 use crate::plan::undo::saved_paths;
 use crate::plan::{Plan, Step, StepId, Undo};
 use crate::shell::{commands_in, name_of};

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use engine::claim::Name;
-use engine::effects::{Answer, Change};
 use engine::plan::Step;
+use engine::plan::effects::{Answer, Change};
 use runtime::local_files;
 
 use crate::plan::planning::Planned;

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use dsl::program::Kind;
-use engine::effects::{Answer, Change};
+use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, Step};
 use runtime::local_files;
 

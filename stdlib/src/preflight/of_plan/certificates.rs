@@ -1,6 +1,6 @@
 //! Finds the certificates that expire before `kubeadm upgrade` can renew them, for example while the run waits for its window.
 
-use engine::effects::{Answer, Change};
+use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, StepId};
 use indexmap::IndexMap;
 use runtime::local_files;

@@ -3,8 +3,8 @@
 //! <https://github.com/cilium/cilium/issues/40735>
 
 use dsl::program::Effect;
-use engine::effects::{Answer, Change};
 use engine::law::kept_out;
+use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, Step};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ListParams;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dsl::program::{Effect, Kind, Property, Role};
 use engine::claim::Name;
 use engine::component::versioned;
-use engine::effects::{Answer, Change, Effects};
+use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
 use runtime::local_files;

@@ -115,7 +115,7 @@ pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
         None => args.contains(&wanted),
     };
 
-    match (binary, &args[..]) {
+    match (binary, args.as_slice()) {
         _ if is_listed(binary, READERS) => {}
         // The line runs on another host, or as another user.
         ("ssh", [.., line]) | (_, [.., "-c", line]) if line.contains(' ') => {
