@@ -99,3 +99,17 @@ fn an_unknown_setting_suggests_related_ones() {
         assert!(said.contains("related parameters") && !said.contains("snapshots"), "{said}");
     }
 }
+
+#[test]
+fn a_paused_run_continues_from_another_checkout() {
+    let kup = checkout().with("new/prod.toml", "addons = ['cni.yaml']\nsnapshots = 'vault'\n");
+    let upgrade = |folder: &str| {
+        format!("upgrade v1.37.4 {SIM} --values {folder}/prod.toml --yes --key prod --fault F35@cp1")
+    };
+    let paused = kup.run(&upgrade("etc")).code;
+
+    let kup = kup.with("new/cni.yaml", MANIFEST.replace("1450", "9000"));
+    kup.run(&upgrade("new")).exits(2).says("needs a new plan");
+    let kup = kup.with("new/cni.yaml", MANIFEST);
+    kup.run(&upgrade("new")).exits(paused).says("because the run began in another checkout");
+}

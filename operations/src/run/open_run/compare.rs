@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use dsl::value::{Type, Value};
 use engine::event::Event;
 use engine::params::{GivenValue, Origin, RawValue};
 use engine::plan::NewSettings;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use runtime::journal::StoredPlaybook;
+use runtime::local_files::checksum;
 use stdlib::playbook_id::PlaybookId;
 
+use crate::files::paths::folder_of;
 use crate::library::shipped;
 use crate::options::run::is_extension_file;
 use crate::options::stored::{has_other_hosts, load_run_options};
@@ -152,6 +155,11 @@ fn changed_values(
                 continue;
             }
 
+            if value != current && is_from_other_checkout(saved, &given, &param.ty, current) {
+                notes.push(format!("`{name}` stays {current}, because the run began in another checkout"));
+                continue;
+            }
+
             // A Job repeats its command unchanged, which must not undo a later `kup resume --set`.
             let last = match last_repeated(saved, &name) {
                 Some(text) => GivenValue::set(text).value(&param.ty).ok(),
@@ -171,6 +179,20 @@ fn changed_values(
         texts.insert(name, text);
     }
     Ok(texts)
+}
+
+/// Returns whether a value only differs because its values file has moved, along with the files that it names.
+fn is_from_other_checkout(saved: &RunRecord, given: &GivenValue, ty: &Type, current: &Value) -> bool {
+    let first = load_run_options(&saved.folder).and_then(|first| folder_of(&first.values?).ok());
+    let (Some(folder), Origin::Values(_)) = (first, &given.origin) else { return false };
+    let before = GivenValue { folder, ..given.clone() };
+
+    let has_same_content = |((old, _), (new, _)): ((String, String), (String, String))| {
+        let known = saved.plan().files.hashes.get(&old);
+        known.is_none_or(|hash| checksum(new.as_ref()).is_ok_and(|now| now == *hash))
+    };
+    before.value(ty).is_ok_and(|value| value == *current)
+        && before.paths(ty).into_iter().zip(given.paths(ty)).all(has_same_content)
 }
 
 /// Returns the last value that a repeated command has given to a setting.
