@@ -51,7 +51,7 @@ pub(crate) struct RunArgs {
     /// Set a parameter to the contents of a file. Can be repeated.
     #[arg(long, value_name = "NAME=FILE")]
     pub(crate) set_file: Vec<String>,
-    /// Read settings, extensions and the connection from a TOML file; options and $KUP_PARAM_name override it.
+    /// TOML file with settings and the connection; options and $KUP_PARAM_name override it.
     #[arg(long, value_name = "FILE")]
     pub(crate) values: Option<PathBuf>,
     /// Library directory, where `use lib/x` finds `lib/x.kup`. Can be repeated.

@@ -73,7 +73,7 @@ fn unused_settings_get_one_note_and_keep_the_verdict_and_the_hash() {
     built_in("plan", &job("etcd-restore"), "key = \"fetch\"").exits(0).says(&format!("{NOTE}: key\n"));
     built_in("plan --window 'daily 02:00-03:00 UTC'", &job("etcd-backup"), "snapshots = \"/backup\"")
         .exits(0)
-        .says(&format!("{NOTE}: snapshots, window\n"));
+        .says(&format!("{NOTE}: window\n"));
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
     let hash = json["hash"].as_str().unwrap();
     let forecast = json["forecast"].as_str().unwrap();
     plan.prints("| preflight | ready with warnings |\n")
-        .prints(&format!(" --plan {}.{forecast}\n", &hash[..12]))
+        .prints(&format!(" --plan {}.{forecast}\n", &hash[..32]))
         .prints(&format!("The hash of the plan is {hash}.\n"))
         .prints("| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n")
         .prints("| parameters | target=v1.34.2 (--set) |\n")
