@@ -7,7 +7,7 @@ use dsl::value::Version;
 use engine::event::Outcome;
 use engine::plan::USUAL_ADVICE;
 use engine::scheduler::{Mode, StepState};
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use operations::advice::unpatched;
 use operations::one_line;
 use operations::plan::estimate::about;
@@ -17,14 +17,14 @@ use operations::record::run_record::RunRecord;
 use operations::wording::{count, first_of, took};
 
 use super::Snapshot;
-use super::harm::harm_sentences;
+use super::harm::{harm_sentences, health_sentence};
 use crate::style::{BOLD, GREEN, RED, RESET, YELLOW};
 
 /// The kubelet that a run has given to some nodes.
 struct NewKubelet {
     version: Version,
     is_older: bool,
-    /// The number of nodes that have it.
+    /// The number of nodes that the run has changed to it.
     nodes: usize,
     /// The number of all nodes, also of those that were left out.
     all: usize,
@@ -64,6 +64,13 @@ pub(crate) fn versions(saved: &RunRecord) -> Option<String> {
     let summary = ClusterSummary::of_run(saved);
     let label = if saved.is_over() { "versions after this run" } else { "versions" };
     summary.has_versions().then(|| format!("{label}: {summary}"))
+}
+
+/// Returns whether the headline already gives the version of every node.
+pub(crate) fn headline_has_versions(saved: &RunRecord) -> bool {
+    saved.outcome() == Some(Outcome::Done)
+        && new_kubelet(saved, &node_progress::of_run(saved)).is_some_and(|new| new.nodes == new.all)
+        && ClusterSummary::of_run(saved).is_uniform()
 }
 
 fn done(saved: &RunRecord) -> String {
@@ -109,12 +116,9 @@ fn rolled_back(saved: &RunRecord) -> String {
 /// Says how many nodes the run has finished.
 fn progress(saved: &RunRecord) -> Option<String> {
     let progress = node_progress::of_run(saved);
-    if let Some(NewKubelet { version, nodes, all, .. }) = new_kubelet(saved, &progress) {
-        return Some(format!(
-            "{nodes} of {} {} {version}.",
-            count(all, "node"),
-            if nodes == 1 { "is at" } else { "are at" }
-        ));
+    if let Some(NewKubelet { version, is_older, nodes, all }) = new_kubelet(saved, &progress) {
+        let verb = if is_older { "downgraded" } else { "upgraded" };
+        return Some(format!("{nodes} of {} {verb} to {version}.", count(all, "node")));
     }
 
     let done = progress.iter().filter(|node| node.state == NodeState::Done).count();
@@ -128,7 +132,7 @@ fn progress(saved: &RunRecord) -> Option<String> {
     ))
 }
 
-/// Returns the highest version to which the run has changed a kubelet, and how many nodes have it now.
+/// Returns the highest version to which the run has changed a kubelet, and on how many nodes.
 fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubelet> {
     let inventory = &saved.stored.inventory;
     let mut current: HashMap<&str, Version> = HashMap::new();
@@ -150,7 +154,7 @@ fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubele
     Some(NewKubelet {
         version: new.clone(),
         is_older: new < old,
-        nodes: versions.iter().filter(|(_, version)| version == new).count(),
+        nodes: versions.iter().filter(|(before, now)| now == new && before != now).count(),
         all: versions.len() + inventory.excluded.len(),
     })
 }
@@ -172,6 +176,26 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
 /// its measurements ended, unless they are current.
 pub(crate) fn effects(saved: &RunRecord, past: Option<&str>) -> Vec<String> {
     let mut sentences = harm_sentences(saved.summary(), saved.is_over(), past);
+    sentences.extend(caveats(saved));
+    sentences
+}
+
+/// Returns the result of a run for a log. The list of measurements that follows it says what was down.
+pub(crate) fn log_paragraph(saved: &RunRecord) -> String {
+    let mut sentences = vec![headline(&Snapshot::stopped(saved), None)];
+    sentences.extend(health_sentence(saved.summary(), saved.is_over(), None));
+    sentences.extend(caveats(saved));
+    sentences.join(" ")
+}
+
+/// Says what the measurements of a run do not prove.
+fn caveats(saved: &RunRecord) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if saved.is_over() && !saved.summary().regressions.is_empty() {
+        sentences.push(
+            "Check your workloads: a pod can be Ready and still fail because of a regression.".to_string(),
+        );
+    }
     sentences.extend(untested(saved));
     if saved.is_simulated() {
         sentences.push("All times are simulated.".to_string());
@@ -181,17 +205,43 @@ pub(crate) fn effects(saved: &RunRecord, past: Option<&str>) -> Vec<String> {
 
 /// Says which tests and safeguards a run had to leave out. Without this, the end of a run would promise more than kup has seen.
 pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
-    let mut sentences = Vec::new();
-    for (gap, nodes) in &saved.summary().untested {
-        let nodes = first_of(&Vec::from_iter(nodes.iter().cloned()));
-        sentences.push(one_line(&format!("On {nodes}, kup did not test {}.", gap.trim_end_matches('.'))));
-    }
+    let mut sentences = gap_sentences(&saved.summary().untested);
     for (warning, nodes) in &saved.summary().warnings {
         let mut label = "Warning".to_string();
         if !nodes.is_empty() {
             label += &format!(" for {}", first_of(&Vec::from_iter(nodes.iter().cloned())));
         }
         sentences.push(one_line(&format!("{label}: {}.", warning.trim_end_matches('.'))));
+    }
+    sentences
+}
+
+/// Describes the gaps in the node tests, with one sentence for each reason.
+fn gap_sentences(gaps: &IndexMap<String, IndexSet<String>>) -> Vec<String> {
+    // The journal stores a gap as `WHAT, because WHY`.
+    let mut by_reason: IndexMap<&str, Vec<(&str, String)>> = IndexMap::new();
+    for (gap, nodes) in gaps {
+        let gap = gap.trim_end_matches('.');
+        let (what, why) = gap.split_once(", because ").unwrap_or((gap, ""));
+        by_reason.entry(why).or_default().push((what, first_of(&Vec::from_iter(nodes.iter().cloned()))));
+    }
+
+    let mut sentences = Vec::new();
+    for (why, subjects) in by_reason {
+        let first_nodes = &subjects[0].1;
+        let has_same_nodes = subjects.iter().all(|(_, nodes)| nodes == first_nodes);
+        let mut names = Vec::new();
+        for (what, nodes) in &subjects {
+            names.push(if has_same_nodes { what.to_string() } else { format!("{what} (on {nodes})") });
+        }
+
+        let place = if has_same_nodes { format!("On {first_nodes}, ") } else { String::new() };
+        let because = match why.strip_prefix("it ") {
+            Some(rest) if names.len() > 1 => format!(", because each {rest}"),
+            None if why.is_empty() => String::new(),
+            Some(_) | None => format!(", because {why}"),
+        };
+        sentences.push(one_line(&format!("{place}kup did not test {}{because}.", names.join(" or "))));
     }
     sentences
 }
@@ -212,4 +262,35 @@ pub(crate) fn regressions(saved: &RunRecord, most_nodes: usize) -> Vec<String> {
         lines.push(one_line(&format!("accepted on {names}: {}", regressions.join("; "))));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sentences(gaps: &[(&str, &str)]) -> Vec<String> {
+        let mut all: IndexMap<String, IndexSet<String>> = IndexMap::new();
+        for (node, gap) in gaps {
+            all.entry(gap.to_string()).or_default().insert(node.to_string());
+        }
+        gap_sentences(&all)
+    }
+
+    #[test]
+    fn gaps_with_the_same_reason_share_a_sentence() {
+        let quay = "quay.io, because it was unreachable";
+        let ghcr = "ghcr.io, because it was unreachable";
+        assert_eq!(
+            sentences(&[("w1", quay), ("w1", "routes, because `ip` failed"), ("w1", ghcr), ("w2", "mounts")]),
+            [
+                "On w1, kup did not test quay.io or ghcr.io, because each was unreachable.",
+                "On w1, kup did not test routes, because `ip` failed.",
+                "On w2, kup did not test mounts.",
+            ]
+        );
+        assert_eq!(
+            sentences(&[("w1", quay), ("w2", quay), ("w2", ghcr)]),
+            ["kup did not test quay.io (on w1, w2) or ghcr.io (on w2), because each was unreachable."]
+        );
+    }
 }

@@ -312,8 +312,7 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     let lowest = harm.lowest();
     // The readings of `WORKLOADS` say when kup could see the pods. Only then can it say that all is well.
     let sight = harm.outages_of(WORKLOADS);
-    let sees_now =
-        harm.periods.get(WORKLOADS).and_then(|all| all.last()).is_some_and(|last| last.state == Reading::Ok);
+    let unrelated = harm.unrelated();
     let mut sentences = Vec::new();
 
     let mut lacking = Vec::new();
@@ -341,37 +340,7 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         sentences.push(format!("{YELLOW}Crashed during the run: {}.{RESET}", first_of(&Vec::from_iter(all))));
     }
 
-    // These are no worse than when kup first counted them. The cause is unknown: it can be a rollout that this run has started.
-    let mut earlier = Vec::new();
-    let unrelated = harm.unrelated();
-    let own: std::collections::HashSet<&str> = lowest.iter().map(|(name, _)| *name).collect();
-    for name in harm
-        .periods
-        .keys()
-        .filter(|name| !own.contains(name.as_str()) && !unrelated.contains_key(name.as_str()))
-    {
-        if let Some(Missing { ready, before, .. }) = harm.missing(name) {
-            earlier.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
-        }
-    }
-    if !earlier.is_empty() {
-        let state = past.map_or("are unavailable".to_string(), |when| format!("were unavailable {when}"));
-        let text = format!("Replicas {state}: {}.", first_of(&earlier));
-        sentences.push(format!("{YELLOW}{text}{RESET}"));
-    } else if !is_over && run.failures().iter().any(|(_, failed)| failed.failure.is_regression) {
-        // Ready pods prove nothing while the network is down.
-        sentences.push(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
-    } else if sees_now
-        && !is_over
-        && crashes.is_empty()
-        && harm.periods.keys().all(|name| harm.missing(name).is_none())
-    {
-        sentences.push(match past {
-            Some(when) => format!("All workloads were fully available {when}."),
-            None => "All workloads are fully available.".to_string(),
-        });
-    }
-
+    sentences.extend(health_sentence(run, is_over, past));
     sentences.extend(address_sentences(harm, is_over));
 
     // Then the applications that had no ready pod for a while. The first sentence has those that are still down.
@@ -392,11 +361,6 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
             if unrelated.is_empty() { "No workload went down." } else { "The run took no workload down." };
         sentences.push(text.to_string());
     }
-    if is_over && !run.regressions.is_empty() {
-        sentences.push(
-            "Check your workloads: a pod can be Ready and still fail because of a regression.".to_string(),
-        );
-    }
 
     // An outage of the API also hides the applications, and has its own sentence.
     let is_unexplained = sight.not_measured >= harm.outages_of(API).failed + SHORTEST_GAP;
@@ -409,6 +373,48 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         sentences.push(format!("Not counted as regressions: {}.", first_of(&Vec::from_iter(all))));
     }
     sentences
+}
+
+/// Says what [`harm_lines`] does not show about the health of the cluster.
+pub(super) fn health_sentence(run: &RunSummary, is_over: bool, past: Option<&str>) -> Option<String> {
+    let harm = &run.harm;
+
+    // These are no worse than when kup first counted them. The cause is unknown: it can be a rollout that this run has started.
+    let mut earlier = Vec::new();
+    let unrelated = harm.unrelated();
+    let own: std::collections::HashSet<&str> = harm.lowest().into_iter().map(|(name, _)| name).collect();
+    for name in harm
+        .periods
+        .keys()
+        .filter(|name| !own.contains(name.as_str()) && !unrelated.contains_key(name.as_str()))
+    {
+        if let Some(Missing { ready, before, .. }) = harm.missing(name) {
+            earlier.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
+        }
+    }
+    if !earlier.is_empty() {
+        let state = past.map_or("are unavailable".to_string(), |when| format!("were unavailable {when}"));
+        return Some(format!("{YELLOW}Replicas {state}: {}.{RESET}", first_of(&earlier)));
+    }
+    if is_over {
+        return None;
+    }
+
+    // Ready pods prove nothing while the network is down.
+    if run.failures().iter().any(|(_, failed)| failed.failure.is_regression) {
+        return Some(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
+    }
+
+    let sees_now =
+        harm.periods.get(WORKLOADS).and_then(|all| all.last()).is_some_and(|last| last.state == Reading::Ok);
+    if !sees_now || !harm.crashes().is_empty() || harm.periods.keys().any(|name| harm.missing(name).is_some())
+    {
+        return None;
+    }
+    Some(match past {
+        Some(when) => format!("All workloads were fully available {when}."),
+        None => "All workloads are fully available.".to_string(),
+    })
 }
 
 /// Returns a sentence for each address that has failed; the API counts as one. If the run is over, a first sentence names the others.

@@ -104,7 +104,9 @@ pub(crate) fn last_screen(
 
     // Each fact about the state gets its own line.
     let mut facts = Vec::from_iter(ending::reason_of_pause(saved));
-    facts.extend(ending::versions(saved));
+    if !ending::headline_has_versions(saved) {
+        facts.extend(ending::versions(saved));
+    }
     if only_checks(saved.plan()) && saved.is_stopped() {
         facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
     }

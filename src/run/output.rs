@@ -17,7 +17,7 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Report, Snapshot, ending, harm_lines, open_waits, reporter, short_reporter, state_text, traffic_warnings,
+    Report, ending, harm_lines, open_waits, reporter, short_reporter, state_text, traffic_warnings,
     warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
@@ -180,9 +180,7 @@ impl RunOutput {
         let console = self.console;
         let say = |text: &str| console.say(&console.layout().line(text));
         if console.style == Style::Plain {
-            let mut sentences = vec![ending::headline(&Snapshot::stopped(saved), None)];
-            sentences.extend(ending::effects(saved, None));
-            say(&format!("\n{}", sentences.join(" ")));
+            say(&format!("\n{}", ending::log_paragraph(saved)));
         }
 
         // The time and the changes are those of this process, which may have continued an earlier one.

@@ -5,6 +5,7 @@ use sim::world::{ActiveFault, FaultKind};
 
 use super::*;
 use crate::leftovers::commands::same_cluster;
+use crate::support::terminal::Terminal;
 
 const ONLY_WORKER: &str = "upgrade v1.37.3 --sim 1+1@v1.36.8 --yes";
 
@@ -237,11 +238,14 @@ fn a_dead_network_is_accepted_for_one_node_unless_the_user_asks_for_all() {
 
     let for_all = proposed(&again.stderr).replace("w2:", "");
     let done = kup.run(&format!("resume --accept {for_all} --why known --yes")).exits(0);
-    let done = done.says("accepted on w1, w2: ").says(" accepted regressions.");
-    assert!(!done.stderr.contains("No workload went down"), "{}", done.stderr);
+    done.says("accepted on w1, w2: ").says(" accepted regressions.").says("Check your workloads: ");
     for command in ["status", "report"] {
         kup.run(command).prints("accepted on w1, w2: ");
     }
+
+    let Some(terminal) = Terminal::open(&kup, (400, 60), "kup status") else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(!screen.contains("No workload went down"), "{screen}");
 }
 
 #[test]

@@ -322,7 +322,7 @@ async fn a_registry_that_fails_in_the_baseline_is_a_gap() {
         output.stdout = output.stdout.replace("not found", "connection refused");
     });
     assert_eq!(trial.begin().await, Outcome::Done);
-    trial.status_has(&["kup did not test the registry", "it was unreachable before the change"]);
+    trial.status_has(&["kup did not test the registry", "was unreachable before the change"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -165,6 +165,15 @@ impl ClusterSummary {
         (releases.len() > 1).then(|| self.to_string())
     }
 
+    /// Returns whether one version describes the whole cluster.
+    pub fn is_uniform(&self) -> bool {
+        let has_remark = self
+            .servers
+            .values()
+            .any(|server| server.patch().is_none() || server.is_emulating || server.is_changing);
+        !has_remark && self.others.is_empty() && self.if_mixed().is_none()
+    }
+
     /// Returns the version of the newest API server, unless a provider manages it.
     pub(crate) fn newest_server(&self) -> Option<&Version> {
         self.servers

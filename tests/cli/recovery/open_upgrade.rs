@@ -187,7 +187,7 @@ fn a_run_does_not_deny_an_outage_that_it_has_not_caused() {
                  workload = [{ name = \"huge\", cpu = \"100\" }]\n";
     let ran =
         Kup::new().with("c.toml", shape).run(&format!("{UPGRADE} --sim c.toml --fault F23@w1")).exits(3);
-    let ran = ran.says("Not counted as regressions: default/huge (already degraded before the run).");
+    let ran = ran.says("/huge ").says("not a regression: already degraded before the run\n");
     assert!(!ran.stderr.contains("All workloads are fully available"), "{}", ran.stderr);
 }
 

@@ -50,6 +50,7 @@ fn the_upgrade_of_the_readme_leaves_at_most_40_rows() {
     let all = terminal.scrolled();
     assert_eq!(all.matches("(simulated)").count(), 1, "{all}");
     assert!(all.contains("All times are simulated."), "{all}");
+    assert!(!all.contains("versions after this run"), "the result already has the version:\n{all}");
 }
 
 #[test]
@@ -67,7 +68,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
                      hint: remove the flag from /var/lib/kubelet/kubeadm-flags.env,
                            /etc/default/kubelet or /etc/sysconfig/kubelet
 
-        Paused after TIME. 2 of 4 nodes are at v1.37.3.
+        Paused after TIME. 2 of 4 nodes upgraded to v1.37.3.
         versions: control plane v1.37.3, 1 worker v1.37.3, 2 workers v1.36.8
         cordoned by this run: w2
         to simulate the repair, run `kup runs repair w2`
@@ -86,6 +87,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
     let screen = terminal.shows("exit 0");
     assert!(screen.contains("↩ w2         rolled back\n") && screen.contains("✓ w3 "), "{screen}");
     assert!(screen.contains("Upgraded 3 of 4 nodes of 1+3@v1.36.8 to v1.37.3 in "), "{screen}");
+    assert!(screen.contains("\nversions after this run: "), "{screen}");
 }
 
 #[test]
@@ -116,7 +118,7 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
     for piece in [
         "restart kubelet failed",
         "also on app",
-        "41 of 43 nodes are at v1.37.3.",
+        "41 of 43 nodes upgraded to v1.37.3.",
         "kup resume --without app",
     ] {
         assert!(screen.contains(piece), "no `{piece}` in:\n{screen}");
@@ -199,6 +201,28 @@ fn verbose_shows_each_step_and_the_details_of_the_result() {
     ] {
         assert!(all.contains(piece), "no `{piece}` in:\n{all}");
     }
+}
+
+#[test]
+fn a_log_reports_each_outage_once() {
+    let ran = Kup::new().run(&SMALL[4..]).exits(0).says("\nharm:\n  API ");
+    assert_eq!(ran.stderr.matches("longest outage").count(), 1, "{}", ran.stderr);
+    assert!(!ran.stderr.contains("was down for"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_result_counts_only_the_nodes_that_the_run_changed() {
+    let shape = r#"version = "v1.34.2"
+upgraded_from = "v1.33.4"
+control_plane = 1
+pool = [{ name = "w", count = 2 }, { name = "old", count = 2, version = "v1.33.4" }]
+"#;
+    let kup = Kup::new().with("c.toml", shape);
+    let downgrade = "run std/rollback-worker --sim c.toml --set to=v1.33.4 --yes";
+
+    kup.run("upgrade v1.34.2 --sim c.toml --yes").exits(0).says("Upgraded 2 of 5 nodes of ");
+    kup.run(downgrade).exits(0).says("Downgraded 2 of 5 nodes of ");
+    kup.run(&format!("{downgrade} --fault F23@w2")).exits(3).says(" 1 of 5 nodes downgraded to v1.33.4.");
 }
 
 #[test]
