@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
-"""page.py [--check]: writes the measured parts of the manual from results.jsonl, or only checks them.
+"""page.py [--check]: writes the measured parts of the manual and the lab's README from results.jsonl, or only checks them.
 
 Each table names its versions, so a run stays in it until a newer kup has repeated that run."""
 
 import json
-import math
 import re
 import statistics
 import sys
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -152,33 +152,34 @@ def fault_section(runs: list[dict]) -> list[str]:
 
 def other_section(runs: list[dict]) -> list[str]:
     compared = [run for group in comparisons(runs).values() for run in group]
-    rows = []
+    results: Counter[tuple[str, ...]] = Counter()
     for run in newest([run for run in runs if run not in compared and not has_fault(run)], lambda run: run["command"]):
         is_superseded = is_timed(run) and run["kup"] != runs[-1]["kup"]
         if not is_superseded:
-            rows.append([f"`{run['command']}`", run["kup"], run["nodes"], "passed" if run["passed"] else outcome(run)])
+            results[f"`{run['command']}`", run["kup"], run["nodes"], "passed" if run["passed"] else outcome(run)] += 1
 
-    header = ["command, with the Kubernetes versions", "kup", "control plane nodes + workers", "result"]
-    return ["## Other scenarios", "", *table(header, rows)] if rows else []
+    header = ["command, with the Kubernetes versions", "kup", "control plane nodes + workers", "result", "runs"]
+    return table(header, [[*cells, str(count)] for cells, count in results.items()]) if results else []
 
 
 def measurements(runs: list[dict]) -> list[str]:
-    return [*comparison_section(runs), *fault_section(runs), *other_section(runs)]
+    return [*comparison_section(runs), *fault_section(runs)]
 
 
 def averages(runs: list[dict]) -> list[str]:
-    """Returns the README's three figures for the runs of one method."""
+    """Returns the README's three figures for the runs of one method, and the number of runs."""
     passed = [run for run in runs if run["passed"]]
     if not passed:
-        return ["failed", "-", "-"]
+        return ["failed", "-", "-", str(len(runs))]
 
     time = duration(statistics.mean(run["seconds"] for run in passed))
     if failed := len(runs) - len(passed):
         time += f" ({failed} of {len(runs)} runs failed)"
 
-    # Rounding up keeps a rare failure from showing as 0.
-    requests = {field: math.ceil(statistics.mean(run[field] for run in passed)) for field in ("failed_requests", "requests")}
-    return [time, downtime(passed), share(requests, "failed_requests", "requests")]
+    means = {field: statistics.mean(run[field] for run in passed) for field in ("failed_requests", "requests")}
+    # A rare failure must not show as 0.
+    requests = {field: max(round(mean), int(mean > 0)) for field, mean in means.items()}
+    return [time, downtime(passed), share(requests, "failed_requests", "requests"), str(len(runs))]
 
 
 def headline(runs: list[dict]) -> list[str]:
@@ -201,11 +202,11 @@ def headline(runs: list[dict]) -> list[str]:
             f"{resumed} of them after `kup resume` ({'; '.join(sorted(set(map(versions, faulty))))})."
         )
 
-    header = ["control plane", "upgrade", "time", "API downtime", "failed application requests"]
-    return [*table(header, rows), " ".join([*sentences, "[Measurements](docs/measurements.md) lists every run."]), ""]
+    header = ["control plane", "upgrade", "time", "API downtime", "failed application requests", "runs"]
+    return [*table(header, rows), " ".join([*sentences, "[Measurements](docs/measurements.md) lists each of these runs."]), ""]
 
 
-PAGES = {"README.md": headline, "docs/measurements.md": measurements}
+PAGES = {"README.md": headline, "docs/measurements.md": measurements, "tests/lab/README.md": other_section}
 
 
 def text(page: str) -> str:

@@ -32,6 +32,11 @@ class Figures(unittest.TestCase):
         self.assertEqual(page.comparisons(OLD + new), {"one node": new, "HA": []})
         self.assertFalse(page.other_section(OLD + new))
 
+    def test_equal_results_share_a_row(self) -> None:
+        runs = [run("kills", "0.1.0"), run("kills", "0.1.0", passed=False, problem="timeout"), run("kills", "0.1.0")]
+        rows = page.other_section(runs)[2:-1]
+        self.assertEqual([row.split(" | ", 3)[3] for row in rows], ["passed | 2 |", "**failed:** timeout | 1 |"])
+
     def test_different_setups_are_not_compared(self) -> None:
         for difference in [{"systems": ["Debian 13"]}, {"nodes": "1+1"}, {"note": "busy"}, {"command": "matrix/run hop --smooth"}]:
             self.assertEqual(page.comparisons([*OLD, run("hop", "0.1.0") | difference])["one node"], OLD)
@@ -46,7 +51,7 @@ class Figures(unittest.TestCase):
         text = "\n".join(page.headline(runs))
 
         self.assertIn("| one node | kup | 5m00s | not measured | 0 of 100 |", text)
-        self.assertIn("| HA | kup | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 |", text)
+        self.assertIn("| HA | kup | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
         self.assertIn("one node: kup 0.1.0, Kubernetes v1.36.8 to v1.37.3; HA: kup 0.2.0", text)
 
 
