@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use dsl::aliases::current;
 use dsl::program::{ExprKind, Param};
 use dsl::source::Sources;
 use dsl::value::Value;
 use expect_test::expect_file;
-use operations::library::settings::USUAL;
 use operations::library::{modules, shipped};
 use operations::playbook::compile;
 
@@ -20,17 +20,47 @@ const START: &str = "# Settings
 Settings control how a playbook runs. Pass them with `--set NAME=VALUE`, or put them in a TOML file for `--values FILE`:
 
 ```sh
-kup upgrade --set batch=3 --set soak=10m
+kup upgrade v1.37 --set batch=3 --set soak=10m
 ```
 
-`--window`, `--failures` and `--way-back` are shortcuts for the settings with these names, and `kup run FILE v1.37` sets \
+`--window`, `--failures` and `--rollback-window` are shortcuts for the settings with these names, and `kup run FILE v1.37` sets \
 `target`. To list the settings that one playbook accepts, run `kup doc std/kubeadm-minor`.
 
 ## Shared settings
 
-A values file can contain these, `target`, `patch_control_plane` and the settings of extensions; the plan lists unused ones. kup refuses a plan that would violate \
-`window`, `batch`, `canary_question`, `api_leave`, `way_back`, `gates` or `job_wait`, unless you pass `--set NAME=none` (`way_back=0s`).
+A values file can contain these for any playbook, and each plan lists those that it does not use. If a playbook \
+would ignore a protection that you set, such as `window` or `batch`, kup refuses the plan.
 ";
+
+/// The shared settings by task, with the most used ones first.
+const GROUPS: [(&str, &str); 9] = [
+    ("Batches and canaries", "batch canary soak canary_question canary_pods first_workers move_once"),
+    ("Maintenance windows and failures", "window failures"),
+    ("Rollback and backup", "rollback_window snapshots unsaved"),
+    (
+        "Drains",
+        "drain_timeout gpu_drain_timeout emptydir unmanaged grace bypass_pdbs job_wait job_selector in_place",
+    ),
+    ("Workload downtime", "url max_downtime surge health recovery_timeout gates balancer_wait"),
+    ("API downtime", "max_api_downtime graceful_shutdown api_leave api_join"),
+    ("Add-ons, etcd and the container runtime", "addons charts conflicts etcd_patch container_runtime"),
+    ("Mirrors and versions", "mirror key runtime_mirror windows_from windows candidates"),
+    (
+        "kubeadm and extra steps",
+        "patches skip_phases ignore_preflight_errors overwrite_edits omitted turn_off",
+    ),
+];
+
+/// Defaults that would be unclear as they are written, and their words.
+const DEFAULTS: [(&str, &str); 7] = [
+    ("[]", "empty by default"),
+    ("nodes", "default: all nodes"),
+    ("workers", "default: all workers"),
+    ("first(etcd)", "default: the first member"),
+    ("first(control_plane).apiserver", "default: the control plane version"),
+    ("snapshots", "default: the value of `snapshots`"),
+    ("windows", "default: the value of `windows`"),
+];
 
 const COMMON: &str = "
 ## Playbook settings
@@ -39,6 +69,12 @@ A playbook can also give a shared setting its own default or meaning.
 
 ### Used by several playbooks
 
+";
+
+const END: &str = "
+## Old names
+
+The old names of renamed settings keep working, such as `way_back` for `rollback_window`.
 ";
 
 /// The line of each setting, by the text of the file that declares it and its position there.
@@ -57,10 +93,12 @@ fn the_page_has_each_setting_with_its_default() {
     let mut page = START.to_string();
     let mut listed = BTreeSet::new();
     let shared: Vec<&str> = modules().iter().flat_map(|(_, text)| rows.of(text)).collect();
-    let usual = USUAL.map(|name| *shared.iter().find(|row| row.split('`').nth(1) == Some(name)).expect(name));
-    page += &section("Most used", usual.to_vec(), &mut listed);
-    for (name, text) in modules() {
-        page += &section(&format!("Module {name}"), rows.of(text), &mut listed);
+    for (title, names) in GROUPS {
+        let row_of = |name: &str| *shared.iter().find(|row| row.split('`').nth(1) == Some(name)).expect(name);
+        page += &section(title, names.split(' ').map(row_of).collect(), &mut listed);
+    }
+    for row in &shared {
+        assert!(listed.contains(row), "add this setting to `GROUPS`: {row}");
     }
 
     let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -83,6 +121,7 @@ fn the_page_has_each_setting_with_its_default() {
     for extension in shipped::extensions() {
         page += &section(&format!("std/{}", extension.name), rows.of(extension.text), &mut listed);
     }
+    page += END;
     expect_file!["../../docs/settings.md"].assert_eq(&page);
 }
 
@@ -100,7 +139,7 @@ fn the_help_of_an_upgrade_leads_to_all_settings() {
     let playbooks = shipped::all().chain(shipped::extensions()).map(|one| one.text);
     for text in playbooks.chain(modules().iter().map(|(_, text)| *text)) {
         for name in text.lines().filter_map(|line| line.strip_prefix("param ")?.split(':').next()) {
-            assert!(listed.contains(name), "`kup doc settings` lacks `{name}`");
+            assert!(listed.contains(current(name)), "`kup doc settings` lacks `{name}`");
         }
     }
 }
@@ -135,8 +174,22 @@ fn row(Param { name, ty, default, doc, .. }: &Param, sources: &Sources) -> Strin
         Some(value) if matches!(value.kind, ExprKind::Literal(Value::None)) => {
             "not set by default".to_string()
         }
-        Some(value) => format!("default `{}`", sources.slice(value.span)),
+        Some(value) => default_in_words(sources.slice(value.span), doc),
     };
-    let ty = ty.to_string();
+    let (name, ty) = (current(name), ty.to_string());
     format!("- `{name}` ({}; {default}): {}", ty.trim_end_matches('?'), doc.replace('\n', " "))
+}
+
+/// Describes a default. Only a value appears as it is written, because a reader cannot pass an expression to `--set`.
+fn default_in_words(written: &str, doc: &str) -> String {
+    let is_computed =
+        written.contains('(') && !written.starts_with(['"', '[']) && !written.starts_with("env(");
+    if is_computed && doc.contains("default") {
+        return "optional".to_string();
+    }
+    if let Some((_, words)) = DEFAULTS.iter().find(|(expression, _)| *expression == written) {
+        return (*words).to_string();
+    }
+    assert!(!is_computed, "describe the default `{written}` in its comment, or add it to `DEFAULTS`");
+    format!("default `{written}`")
 }
