@@ -138,7 +138,10 @@ fn documents() -> Vec<PathBuf> {
 fn the_playbooks_in_the_readme_and_the_guide_change_nothing_in_a_second_run() {
     for page in ["README.md", "docs/write-a-playbook.md"] {
         let mut playbooks = blocks_of(&repository().join(page));
-        playbooks.retain(|(_, language, _)| language == "kup");
+        // A command without a guard is a change in every run.
+        playbooks.retain(|(_, language, text)| {
+            language == "kup" && text.contains("\nplaybook ") && !text.contains("run command")
+        });
         assert!(!playbooks.is_empty(), "{page}");
 
         for (place, _, text) in playbooks {
@@ -153,6 +156,19 @@ fn the_playbooks_in_the_readme_and_the_guide_change_nothing_in_a_second_run() {
             let second = kup.run(&format!("run p.kup --sim run:{run} --yes --json")).exits(0).json();
             assert_eq!(second.iter().find(|event| event["changed"] == true), None, "{place}");
         }
+    }
+}
+
+#[test]
+fn the_guide_shows_every_step_of_a_new_upgrade() {
+    let guide = fs::read_to_string(repository().join("docs/write-a-playbook.md")).unwrap();
+    let template = fs::read_to_string(repository().join("src/commands/new/upgrade.kup")).unwrap();
+    let stages = &template[template.find("\nstage ").unwrap()..template.find("\non failure ").unwrap()];
+
+    let mut rest = guide.as_str();
+    for line in stages.lines() {
+        let code = line.split_once('#').map_or(line, |(code, _)| code).trim();
+        rest = rest.split_once(code).unwrap_or_else(|| panic!("the guide lacks `{code}`")).1;
     }
 }
 
