@@ -199,7 +199,7 @@ mod tests {
     /// The limit is on the total, because a limit for each page only moves text to other pages.
     #[test]
     fn the_manual_stays_short() {
-        const MAX_WORDS: usize = 23_000;
+        const MAX_WORDS: usize = 22_500;
         const REFERENCES: [&str; 4] = ["commands", "findings", "json", "settings"];
 
         let written = PAGES.iter().filter(|page| !REFERENCES.contains(&page.name));
