@@ -2,6 +2,8 @@
 //! cost that the real driver adds with its journal. There is no benchmark framework. Each figure is the best
 //! of a few rounds, and the memory is the peak of the process.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::sync::Arc;
@@ -331,6 +333,7 @@ fn stage(name: String, after: Vec<StageId>, body: Vec<Stmt>) -> Stage {
 
 fn program(tasks: Vec<Task>, stages: Vec<Stage>) -> Program {
     Program {
+        brackets: Vec::new(),
         recovery: None,
         node_test: None,
         records: None,
