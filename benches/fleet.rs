@@ -13,6 +13,8 @@
 //! memory, as systemd does. All control sockets are in /run. pyinfra and ansible-playbook are measured only
 //! if they are in the PATH.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{PipeReader, Read, Write};

@@ -5,6 +5,8 @@
 //! tools run one after another in each round, so that other load on the machine affects all of them. `just`
 //! is searched in the PATH and in KUP_CACHE.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::fmt::Write;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,8 @@
 //! Measures the latency of a keystroke in an editor: the time from `didChange` to `publishDiagnostics` with
 //! the real `kup lsp`. The playbooks have 1,000 to 100,000 steps in 200 tasks.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Instant;

@@ -1,6 +1,8 @@
 //! Measures how kup scales: parsing, checking and planning of playbooks with 1,000 to 100,000 steps, and
 //! planning for 5,000 nodes. Each case runs in a separate process, so that its peak memory can be measured.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 

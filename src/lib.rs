@@ -1,6 +1,8 @@
 //! The `kup` command: parses the command line, calls the crate `operations`, and shows the results. All output of kup is
 //! printed by this crate.
 
+#![allow(clippy::print_stderr, clippy::disallowed_methods, reason = "this crate owns the terminal")]
+
 mod cli;
 mod commands;
 mod debug_log;

@@ -1,6 +1,8 @@
 //! The integration tests of the binary: the command line, the documentation, the editor support and the
 //! architecture rules.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 mod applications;
 mod architecture;
 mod attachments;

@@ -1,6 +1,8 @@
 //! Checks every case in `dsl/cases/`. The diagnostics must match the expectations in the case exactly.
 //! `dsl/cases/README.md` explains how to add a case.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 mod case;
 
 use std::collections::BTreeMap;

@@ -81,6 +81,7 @@ impl Text {
     }
 
     /// Returns the lines for an event. In a log, they begin with `stamp`.
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub(super) fn lines(&mut self, plan: &Plan, at: u64, stamp: &str, event: &Event) -> String {
         self.summary.add(plan, at, event);
         self.except.add(plan, event);

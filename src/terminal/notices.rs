@@ -12,6 +12,7 @@ use crate::terminal::console::Console;
 
 impl Listener for Console {
     /// Prints a notice of an operation in words.
+    #[expect(clippy::too_many_lines, reason = "one arm for each notice")]
     fn notice(&self, notice: Notice<'_>) {
         match notice {
             Notice::Error(error) => self.error(error),

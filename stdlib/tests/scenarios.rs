@@ -1,6 +1,8 @@
 //! Tests verbs on the simulated cluster: how they change its nodes, and how they handle its faults.
 //! The tests use a small driver; the scheduler has separate tests.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -150,42 +150,11 @@ fn the_operations_need_no_library_for_command_lines_or_terminals() {
 }
 
 #[test]
-fn only_the_binary_prints_or_reads_stdin() {
-    let mut broken = Vec::new();
-    for folder in CRATES.iter().filter(|folder| **folder != "src") {
-        for (file, number, line) in code(&format!("{folder}/src/")) {
-            // A credential plugin of the kubeconfig must know whether it can ask. This reads nothing.
-            let line = line.replace("stdin().is_terminal()", "");
-            let prints = ["println!", "eprintln!", "print!", "eprint!"].iter().any(|name| uses(&line, name));
-            // A method with such a name is about another process.
-            let opens = |call: &&str| line.contains(call) && !line.contains(&format!(".{call}"));
-            if prints || ["stdin()", "stdout()", "stderr()"].iter().any(opens) {
-                broken.push(format!("{file}:{number}: only src/ can use stdin, stdout and stderr"));
-            }
-        }
-    }
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
-}
-
-#[test]
-fn every_file_has_a_description_and_no_open_ends() {
-    // The words are composed here, so that the test does not find them in this file.
-    let marks: Vec<String> = ["todo", "unimplemented", "dbg"]
-        .iter()
-        .map(|name| format!("{name}!("))
-        .chain(["TO".to_string() + "DO", format!("#[{}]", "ignore")])
-        .collect();
-    let mut broken = Vec::new();
-    for file in CRATES.iter().chain(&["tests"]).flat_map(|folder| rust_files(&repository().join(folder))) {
-        let text = fs::read_to_string(&file).unwrap();
-        if !text.starts_with("//!") && !is_test(&file) {
-            broken.push(format!("{}: does not begin with `//!`", short(&file)));
-        }
-        for mark in marks.iter().filter(|mark| text.contains(mark.as_str())) {
-            broken.push(format!("{}: has `{mark}`", short(&file)));
-        }
-    }
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+fn every_file_has_a_description() {
+    let mut files: Vec<PathBuf> =
+        CRATES.iter().chain(&["tests"]).flat_map(|folder| rust_files(&repository().join(folder))).collect();
+    files.retain(|file| !is_test(file) && !fs::read_to_string(file).unwrap().starts_with("//!"));
+    assert!(files.is_empty(), "these files must begin with `//!`: {files:?}");
 }
 
 /// Returns the last part of the path of a folder. For a crate, this is its name.

@@ -386,6 +386,7 @@ fn five_hundred_clusters_are_planned_in_one_process() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "it has whole manifests")]
 fn a_fleet_has_a_job_for_each_wave() {
     let text = r#"
 playbook = "std/kubeadm-minor"

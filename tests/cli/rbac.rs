@@ -5,6 +5,7 @@ use expect_test::expect;
 use crate::support::Kup;
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "it has whole manifests")]
 fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
     let text = "use std/node\n\nplaybook \"Empty a node\"\n\nstage one {\n  each n in workers {\n    cordon\n    drain\n  }\n}\n";
     let ran = Kup::new().with("empty.kup", text).run("rbac empty.kup --user ann").exits(0);

@@ -42,6 +42,7 @@ impl Func {
     }
 
     /// Returns the signature and the description.
+    #[expect(clippy::too_many_lines, reason = "one arm for each function")]
     pub(crate) fn entry(self) -> Function {
         match self {
             Func::First => Function {

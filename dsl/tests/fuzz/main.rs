@@ -6,6 +6,8 @@
 //! KUP_FUZZ=10000000 cargo test --test fuzz -- --nocapture
 //! ```
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 mod inputs;
 mod random;
 

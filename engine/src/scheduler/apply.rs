@@ -83,6 +83,7 @@ use crate::soak;
 
 impl State {
     /// Applies one event. Returns the vertices that can start because of it.
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub(super) fn apply(&mut self, plan: &Plan, now: u64, event: &Event) -> Vec<Vertex> {
         self.stops.add(event);
         self.out_of_service.add(plan, now, event);

@@ -252,6 +252,7 @@ impl RunSummary {
     }
 
     /// Adds an event.
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.end = at;
         self.decisions.extend(Decision::of(plan, at, event));

@@ -1,5 +1,7 @@
 //! Tests the ssh port with a real sshd on the local host. If there is none, they are skipped, or fail in the full check.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 mod bastion;
 mod sshd;
 mod sudo;

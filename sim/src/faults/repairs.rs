@@ -35,6 +35,7 @@ pub(crate) fn repair(shared: &Shared, name: &str) {
 }
 
 /// Undoes the changes of a fault.
+#[expect(clippy::too_many_lines, reason = "one arm for each fault")]
 fn undo(world: &mut World, kind: FaultKind, name: &str) {
     let now = world.now();
     let node = &mut world.nodes[name];

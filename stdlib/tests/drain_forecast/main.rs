@@ -1,6 +1,8 @@
 //! Compares the forecast of drains with real drains on random simulated clusters. `KUP_SEEDS` is the number of clusters, and
 //! `KUP_SEED` tests only one of them. `tests/testbed` does the same with a real API server.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 extern crate kup_stdlib as stdlib;
 
 mod comparison;

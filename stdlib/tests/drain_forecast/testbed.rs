@@ -1,6 +1,8 @@
 //! Compares the forecast of drains with real drains on a real API server with its controllers. `tests/testbed/run.sh` starts them and
 //! this test. All clusters share the API server: each has its own namespace, and its pods select its own nodes.
 
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr, reason = "test code")]
+
 extern crate kup_stdlib as stdlib;
 
 mod comparison;

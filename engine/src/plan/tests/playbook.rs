@@ -48,6 +48,7 @@ pub(crate) fn shipped_plan() -> Plan {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "it has a whole plan")]
 fn the_shipped_playbook_becomes_the_official_order() {
     let plan = shipped_plan();
     let inventory = inventory(2, 3);

@@ -142,6 +142,10 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
         return Err("its `exec` has no `command`".to_string().into());
     }
     let mode = text(exec, "interactiveMode");
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a plugin must know whether it can ask; this reads nothing"
+    )]
     let is_interactive = mode != "Never" && asks && std::io::stdin().is_terminal();
     if mode == "Always" && !is_interactive {
         return Err(

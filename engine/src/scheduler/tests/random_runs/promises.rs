@@ -56,6 +56,7 @@ impl World {
     }
 
     /// Checks an event against the journal so far.
+    #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub(super) fn check(&self, event: &Event) {
         let happened = |wanted: &dyn Fn(&Event) -> bool| self.journal.iter().any(|(_, e)| wanted(e));
         let is_complete = |vertex: Vertex| match vertex {
