@@ -1,6 +1,7 @@
 //! The kup language: parses and checks text, and returns a [`program::Program`]. This crate does no I/O: a
 //! loader provides the text, and problems are returned as [`diagnostic::Diagnostic`]s.
 
+pub mod aliases;
 mod apply_fixes;
 mod ast;
 mod check;

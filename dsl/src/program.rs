@@ -15,6 +15,7 @@ pub use self::attachment::{Attachment, Point, Records};
 pub use self::expr::{Expr, ExprKind, Func, Read, Set};
 pub use self::hook::{Hook, HookEvent, HookSubject};
 pub use self::traits::{Property, Role, Traits};
+use crate::aliases;
 pub use crate::ast::Op;
 use crate::law::Law;
 use crate::span::Span;
@@ -97,12 +98,21 @@ pub struct Param {
     pub set_at: Option<String>,
     /// Whether a module declares it, and not the playbook.
     pub is_setting: bool,
+    /// Whether a file that kup ships declares it.
+    pub is_shipped: bool,
     /// The doc comment: at the end of the line or above it.
     pub doc: String,
     /// The position in the source.
     pub span: Span,
     /// The meaning of the value for kup itself, if it has one.
     pub role: Option<ParamRole>,
+}
+
+impl Param {
+    /// Returns the name for messages. [`Param::name`] is the stored one.
+    pub fn shown_name(&self) -> &str {
+        if self.is_shipped { aliases::current(&self.name) } else { &self.name }
+    }
 }
 
 /// The meaning of a parameter that a policy or a handler uses. It limits the values more than the type does.
@@ -565,7 +575,23 @@ impl Task {
 
     /// Returns the position of the parameter with this name, which is also its slot.
     pub(crate) fn slot_of(&self, name: &str) -> Option<usize> {
-        self.params.iter().position(|param| param.name == name)
+        aliases::find(name, |name| self.params.iter().position(|param| param.name == name))
+    }
+
+    /// Returns the name for messages, given the stored name of this task or of one of its parameters.
+    pub fn shown<'n>(&self, name: &'n str) -> &'n str {
+        if self.module.starts_with("std/") { aliases::current(name) } else { name }
+    }
+
+    /// Returns whether a plan has the steps of this task without a scope around them. These tasks were once written out in
+    /// std/kubeadm-minor, and users keep its plan in their tests and its hash in their approvals.
+    pub fn is_inline(&self) -> bool {
+        self.module.trim_end_matches(".kup") == "std/optional"
+    }
+
+    /// Returns whether this task replaces the control plane loop of std/kubeadm-minor.
+    pub fn is_variant(&self) -> bool {
+        self.is_inline() && self.name == "upgrade control plane variant"
     }
 
     /// Returns whether the first argument is a command line of the user.
@@ -639,6 +665,14 @@ impl Block {
 }
 
 impl Program {
+    /// Returns the user's parameters and tasks that have the stored name of a renamed one of kup.
+    pub fn own_names(&self) -> Vec<String> {
+        let params = self.params.iter().map(|param| (param.name.as_str(), param.shown_name()));
+        let tasks = self.tasks.iter().map(|task| (task.name.as_str(), task.shown(&task.name)));
+        let own = params.chain(tasks).filter(|(name, shown)| *shown != aliases::current(name));
+        own.map(|(name, _)| name.to_string()).collect()
+    }
+
     /// Returns the parameter or the setting with an ID.
     pub fn param(&self, id: u32) -> &Param {
         let mut all = self.params.iter().chain(&self.fixed);

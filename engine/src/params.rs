@@ -270,11 +270,14 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
 
 /// Returns the error for a parameter that the playbook does not have.
 fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamError {
-    let names: Vec<&str> = program.params.iter().map(|param| param.name.as_str()).collect();
+    let names: Vec<&str> = program.params.iter().map(Param::shown_name).collect();
     let hint = match name.split_once('.') {
         // The name is a field of a record, and fields are not parameters.
         Some((of, _)) if names.contains(&of) => {
             format!("set the whole record: `--set '{of}={{ ... }}'`, or `[{of}]` in a `--values` file")
+        }
+        None if name == "failures" => {
+            "it applies only with `on failure { continue failures=failures }`".to_string()
         }
         _ => match nearest(name, names.iter().copied()) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -282,6 +285,7 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
             None => related_params(program, name),
         },
     };
+    let name = dsl::aliases::current(name);
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
     ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
 }
@@ -294,8 +298,11 @@ fn related_params(program: &Program, name: &str) -> String {
         name.split(['_', '-']).map(|word| word.trim_end_matches('s')).filter(|word| word.len() > 2).collect();
     let score = |param: &Param| {
         let doc = param.doc.to_lowercase();
-        let in_name = words.iter().filter(|word| param.name.contains(**word)).count();
-        (words.iter().filter(|word| param.name.contains(**word) || doc.contains(**word)).count(), in_name)
+        let in_name = words.iter().filter(|word| param.shown_name().contains(**word)).count();
+        (
+            words.iter().filter(|word| param.shown_name().contains(**word) || doc.contains(**word)).count(),
+            in_name,
+        )
     };
 
     let mut related: Vec<&Param> = program.params.iter().collect();
@@ -304,17 +311,19 @@ fn related_params(program: &Program, name: &str) -> String {
         related.retain(|param| score(param).0 == best);
         related.sort_by_key(|param| Reverse(score(param)));
     }
-    let shown = Vec::from_iter(related.iter().take(MOST).map(|param| param.name.as_str())).join(", ");
+    let shown = Vec::from_iter(related.iter().take(MOST).map(|param| param.shown_name())).join(", ");
     match best {
         0 if related.len() <= MOST => format!("available parameters: {shown}"),
         0 => format!("available parameters include {shown}; `kup doc settings` lists the shared ones"),
-        _ => format!("related parameters: {shown}; `kup doc {}` describes the first", related[0].name),
+        _ => {
+            format!("related parameters: {shown}; `kup doc {}` describes the first", related[0].shown_name())
+        }
     }
 }
 
 /// Returns the error for a value that does not match the type of its parameter.
 fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
-    let Param { name, ty, .. } = param;
+    let (name, ty) = (param.shown_name(), &param.ty);
     let (origin, hint) = match &given.origin {
         Origin::Set | Origin::Default | Origin::Playbook(_) | Origin::Asked => (String::new(), set(param)),
         origin @ Origin::SetFile(_) => (format!(" ({origin})"), set(param)),
@@ -329,7 +338,7 @@ fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
 
 /// Returns a hint with a `--set` option. An example with braces is quoted for the shell.
 fn set(param: &Param) -> String {
-    let name = &param.name;
+    let name = param.shown_name();
     let example = example(&param.ty);
     let quote = if example.contains('{') { "'" } else { "" };
     format!("for example `--set {quote}{name}={example}{quote}`")
@@ -404,6 +413,7 @@ mod tests {
             id,
             set_at: None,
             is_setting: false,
+            is_shipped: false,
             name: name.to_string(),
             ty: ty.clone(),
             default: default.clone().map(|kind| Expr { kind, ty: ty.clone(), span: SPAN }),

@@ -51,7 +51,7 @@ pub(crate) struct GlobalArgs {
     /// Print one JSON object per line; see `kup doc json`.
     #[arg(long, global = true, conflicts_with = "plain")]
     pub(crate) json: bool,
-    /// Print only results and errors.
+    /// Print only errors and requested data.
     #[arg(long, short, global = true)]
     pub(crate) quiet: bool,
     /// Print every step of a run with its full result.
@@ -499,7 +499,7 @@ pub(crate) struct RunCommand {
     /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Run only the approved plan, and fail if the steps changed or the forecast got worse. `kup plan` prints the value.
+    /// Run only the approved plan, and fail if the steps changed or the forecast got worse. `kup plan --verbose` prints the value.
     #[arg(long, value_name = "VALUE")]
     pub(crate) plan: Option<ApprovedPlan>,
     /// The second part of `--plan`, as kup 0.4.0 and 0.5.0 have printed it.

@@ -1,6 +1,7 @@
 //! The documentation as static HTML pages. No page loads anything from elsewhere. The start page has a search over all
 //! sections, which works without a server.
 
+use dsl::aliases;
 use std::collections::BTreeSet;
 
 use dsl::explanation::explanations;
@@ -206,7 +207,10 @@ fn verbs(reference: &Reference) -> String {
         let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
         let about =
             inline(module.about.replace('\n', " ").split_inclusive(". ").next().unwrap_or_default().trim());
-        let rows = module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()));
+        let rows = module
+            .verbs
+            .iter()
+            .map(|verb| row(&link_to(verb), aliases::current(&verb.name), &verb.first_sentence()));
         format!("{}<p>{about}</p>\n{}", heading(2, module.name, &link), list(rows))
     };
     reference.modules.iter().map(module).collect()
@@ -240,7 +244,11 @@ fn code(text: &str) -> String {
 }
 
 fn verb(verb: &Verb) -> String {
-    let link = format!("<a href=\"#{}\"><code>{}</code></a>", anchor(&verb.name), escaped(&verb.name));
+    let link = format!(
+        "<a href=\"#{}\"><code>{}</code></a>",
+        anchor(&verb.name),
+        escaped(aliases::current(&verb.name))
+    );
     let mut out = heading(2, &verb.name, &link);
     out.extend(verb.effect.as_ref().map(|effect| format!("<p><small>{effect}</small></p>\n")));
     out + &markdown(&verb.doc, "") + &params(&verb.params, false) + &code(&verb.header)
@@ -254,7 +262,7 @@ fn params(params: &[Param], with_doc: bool) -> String {
     let mut out = format!("<div class=wide><table><tr><th>parameter<th>type<th>default{purpose}</tr>\n");
     let cell = |code: &str| format!("<td><code>{}</code>", escaped(code));
     for param in params {
-        let name = if param.named { format!("{}=", param.name) } else { param.name.clone() };
+        let name = if param.named { format!("{}=", param.shown_name) } else { param.shown_name.clone() };
         let default = param.default.as_deref().map_or("<td>required".to_string(), cell);
         let doc = if with_doc { format!("<td>{}", inline(&param.doc)) } else { String::new() };
         out += &format!("<tr>{}{}{default}{doc}</tr>\n", cell(&name), cell(&param.ty));

@@ -101,6 +101,7 @@ pub const MODULES: &[(&str, &str)] = &[
     ("std/kubeadm", include_str!("kubeadm/upgrade/kubeadm.kup")),
     ("std/node", include_str!("node/node.kup")),
     ("std/notify", include_str!("hooks/notify.kup")),
+    ("std/optional", include_str!("optional.kup")),
     ("std/os", include_str!("os/os.kup")),
     ("std/preflight", include_str!("preflight/preflight.kup")),
     ("std/reconfigure", include_str!("kubeadm/reconfigure/reconfigure.kup")),

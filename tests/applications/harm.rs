@@ -64,7 +64,7 @@ fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(&format!("{REBOOT_ALL} --set api_harm=5s"))
         .exits(3)
-        .prints("the API has been down for 5s, the limit set by `api_harm`");
+        .prints("the API has been down for 5s, the limit set by `max_api_downtime`");
     let status = kup.run("status --json").json().remove(0);
     assert_eq!(status["cordoned"].as_array().map_or(0, Vec::len), 0, "{status}");
     let before = harm(&kup)["addresses"][0]["failed"].clone();

@@ -122,7 +122,8 @@ fn a_command_prints_only_its_section() {
 
 #[test]
 fn the_reference_of_commands_is_printed_without_its_comment() {
-    let shown = Kup::new().run("doc commands").exits(0).prints("kup runs prune").prints("--way-back").stdout;
+    let shown =
+        Kup::new().run("doc commands").exits(0).prints("kup runs prune").prints("--rollback-window").stdout;
     assert!(!shown.contains("<!--"), "{shown}");
 }
 

@@ -123,7 +123,7 @@ fn the_next_commands_are_labelled_as_alternatives() {
 fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions() {
     let text = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
     let kup =
-        Kup::new().with("up.kup", text.replace("  check kubeadm upgrade to=target patched=etcd_patch\n", ""));
+        Kup::new().with("up.kup", text.replace("check before upgrade to=target", "check listed addons"));
     kup.run("run up.kup --yes --sim --set target=v1.34.2 --fault F26@w1").exits(3);
     kup.run_args(&["skip", "w1/drain", "--why", "it's <b>stuck</b>"]).exits(0);
     let page = page(&kup);

@@ -54,7 +54,8 @@ fn the_playbook_fits_the_cluster_and_the_distance() {
 #[test]
 fn a_dry_run_has_the_plan_of_the_equal_command_and_changes_nothing() {
     let kup = Kup::new();
-    let ran = kup.run(&format!("upgrade v1.34 {SIM} --way-back 7d --set batch=2 --dry-run --json")).exits(0);
+    let ran =
+        kup.run(&format!("upgrade v1.34 {SIM} --rollback-window 7d --set batch=2 --dry-run --json")).exits(0);
     let ran = ran.says("v1.34.13 is the latest usable v1.34 patch");
     let plan = &ran.json()[0];
     assert_eq!((&plan["params"]["target"], &plan["params"]["way_back"]), (&"v1.34.13".into(), &"7d".into()));
@@ -77,7 +78,8 @@ fn the_plan_of_a_version_is_that_of_its_upgrade() {
 #[test]
 fn a_plan_takes_the_options_of_an_upgrade_and_proposes_them_again() {
     let kup = Kup::new();
-    let options = format!("--window 'Thu 22:00-02:00 UTC' --failures 1 --way-back 7d --set batch=2 {SIM}");
+    let options =
+        format!("--window 'Thu 22:00-02:00 UTC' --failures 1 --rollback-window 7d --set batch=2 {SIM}");
     let plan = |line: &str| kup.enter(&format!("{line} --json")).exits(0);
 
     let of_version = plan(&format!("plan v1.34.2 {options}"));
@@ -110,7 +112,7 @@ fn the_permissions_for_a_version_are_those_of_its_playbook() {
     let rbac = |words: &str| kup.run(&format!("rbac {words}")).exits(0);
     let minor = rbac("std/kubeadm-minor").stdout;
 
-    assert_eq!(rbac(&format!("v1.34 --way-back 7d --set batch=2 {SIM}")).stdout, minor);
+    assert_eq!(rbac(&format!("v1.34 --rollback-window 7d --set batch=2 {SIM}")).stdout, minor);
     assert_eq!(rbac("v1.34 --sim 1+1@v1.33.7+k3s3").stdout, rbac("std/k3s").stdout);
     assert_eq!(rbac("v1.37").says("no kubeconfig found, so assuming").stdout, minor);
     kup.run("rbac v1.37 --kubeconfig missing").exits(8);
@@ -127,9 +129,9 @@ fn each_command_explains_the_same_mistakes() {
     }
     for command in ["plan", "run", "rehearse", "rbac"] {
         kup.run(command).exits(2).says(&format!("specify a version, as in `kup {command} v1."));
-        kup.run(&format!("{command} v1.34 --way-back 7d --sim 1+0@v1.33.13+k3s1"))
+        kup.run(&format!("{command} v1.34 --rollback-window 7d --sim 1+0@v1.33.13+k3s1"))
             .exits(2)
-            .says("`--way-back` is not supported");
+            .says("`--rollback-window` is not supported");
         kup.run(&format!("{command} --sim v1.34 --set target=v1.34.2"))
             .exits(2)
             .says("remove `--set target=");

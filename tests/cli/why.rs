@@ -14,7 +14,7 @@ use crate::support::{Kup, Ran, repository};
 /// Returns the main playbook without the checks that would report the problem before the run.
 fn unforeseen() -> Kup {
     let text = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
-    Kup::new().with("up.kup", text.replace("  check kubeadm upgrade to=target patched=etcd_patch\n", ""))
+    Kup::new().with("up.kup", text.replace("check before upgrade to=target", "check listed addons"))
 }
 
 fn run(kup: &Kup, fault: &str) -> Ran {

@@ -4,6 +4,7 @@ use super::expr::{Frame, Here};
 use super::settings::{Ids, Reader};
 use super::step::{one_line, word};
 use super::{Checker, Meaning};
+use crate::aliases;
 use crate::ast::{self, Arg, PolicyKind};
 use crate::messages::{Problem, name_list};
 use crate::program::{Attachment, Block, Expr, ExprKind, ParamRole, Point, Program, Step, Stmt, TaskBody};
@@ -94,10 +95,13 @@ impl<'a> Checker<'a> {
             _ => match ROLES.into_iter().find(|(name, _)| *name == text) {
                 Some((_, point)) => point,
                 None => {
-                    if let Some(id) = self.tasks.iter().position(|task| task.name == text) {
-                        self.references.add(span, Meaning::Verb(id as u32));
-                    }
-                    Point::Verb(text)
+                    let Some(id) =
+                        aliases::find(&text, |name| self.tasks.iter().position(|task| task.name == name))
+                    else {
+                        return Point::Verb(text);
+                    };
+                    self.references.add(span, Meaning::Verb(id as u32));
+                    Point::Verb(self.tasks[id].name.clone())
                 }
             },
         }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
@@ -131,7 +132,12 @@ pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> 
         let text = loader.load(module).unwrap_or_default();
         let heads = text.lines().filter_map(|line| line.trim_start_matches("native ").strip_prefix("task "));
         let names = heads.filter_map(|head| head.split(['(', '{']).next());
-        verbs.extend(names.map(|name| (name.trim().to_string(), module)));
+        for name in names.map(str::trim) {
+            verbs.push((name.to_string(), module));
+            if aliases::stored(name) != name {
+                verbs.push((aliases::stored(name).to_string(), module));
+            }
+        }
     }
     verbs
 }

@@ -31,6 +31,15 @@ impl<'a> Checker<'a> {
         let mut around = Around::default();
         let mut around_slots = 0;
 
+        // The failure handler of an extending playbook replaces that of its base.
+        let is_handler =
+            |item: &ast::Item| matches!(item, ast::Item::On { event, .. } if self.text(*event) == "failure");
+        let with_handler = loaded
+            .chain
+            .iter()
+            .copied()
+            .find(|module| loaded.modules[*module].ast.items.iter().any(is_handler));
+
         for (module, item) in loaded.items() {
             match item {
                 // Each file can add attachments, hosts and hooks.
@@ -43,6 +52,16 @@ impl<'a> Checker<'a> {
                 }
                 ast::Item::On { event, block } if self.text(*event) != "failure" => {
                     hooks.extend(self.hook(module, *event, block));
+                }
+                // Only `on failure` is left.
+                ast::Item::On { event, block } => {
+                    if Some(module) == with_handler {
+                        let handler = self.handler(module, *event, block);
+                        if on_failure.is_some() {
+                            self.duplicate("handler for", *event);
+                        }
+                        on_failure = on_failure.or(handler);
+                    }
                 }
                 // `declare` has reported the other items that a module cannot have.
                 _ if module != loaded.playbook => {}
@@ -64,14 +83,6 @@ impl<'a> Checker<'a> {
                 ast::Item::Stage { name, after, block } => {
                     stages.push(self.stage(module, self.text(*name), *name, block));
                     after_names.push(after.as_deref());
-                }
-                // Only `on failure` is left.
-                ast::Item::On { event, block } => {
-                    let handler = self.handler(module, *event, block);
-                    if on_failure.is_some() {
-                        self.duplicate("handler for", *event);
-                    }
-                    on_failure = on_failure.or(handler);
                 }
                 ast::Item::Use(_)
                 | ast::Item::Base(_)

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use crate::aliases;
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
@@ -245,14 +246,15 @@ impl<'a> Checker<'a> {
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
         for (name, written) in values {
             let text = self.text(*name);
-            let Some(index) = names().rposition(|known| known == text) else {
-                let known: Vec<&str> = names().collect();
+            let Some(index) = aliases::find(text, |text| names().rposition(|known| known == text)) else {
+                let known: Vec<&str> = params.iter().map(|param| param.shown_name()).collect();
                 self.found.push(self.unknown_argument(text, *name, "the playbook", &known));
                 continue;
             };
             if is_in_this_file {
                 self.references.add(*name, Meaning::Param(index as u32));
             }
+            let text = params[index].name.as_str();
             if set.iter().any(|(known, _)| known == text) {
                 self.duplicate("parameter", *name);
             }
@@ -330,12 +332,12 @@ impl<'a> Checker<'a> {
         // The longest verb wins.
         let verb = (1..=words.len()).rev().find_map(|n| {
             let name = words[..n].join(" ");
-            tasks.iter().position(|task| task.name == name).map(|id| (id, n))
+            aliases::find(&name, |name| tasks.iter().position(|task| task.name == name)).map(|id| (id, n))
         });
         let Some((id, verb_words)) = verb else {
             // The word can also be a mistyped outcome, as in `expect done`.
             let words = words.join(" ");
-            let names = tasks.iter().map(|task| task.name.as_str());
+            let names = tasks.iter().map(|task| task.shown(&task.name));
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
             let problem = Problem::UnknownVerb(&words).at(steps.step.span);
             self.found.push(
@@ -403,7 +405,7 @@ impl<'a> Checker<'a> {
                 },
                 Arg::Named(name, values) => {
                     let text = self.text(*name);
-                    let Some(param) = task.params.iter().find(|p| p.name == text) else {
+                    let Some(param) = task.slot_of(text).map(|slot| &task.params[slot]) else {
                         self.found.push(self.unknown_task_argument(text, arg.span(), task));
                         return None;
                     };

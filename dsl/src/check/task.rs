@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::aliases::ALIASES;
 use crate::ast;
 use crate::lexer::plain_line_ends;
 use crate::messages::Problem;
@@ -71,7 +72,7 @@ impl<'a> Checker<'a> {
                 | ast::Item::Hosts(_)
                 | ast::Item::Broken { .. }
                 | ast::Item::Test(_) => continue,
-                ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
+                ast::Item::On { event, .. } if is_based || self.text(*event) != "failure" => continue,
                 // Only the first `playbook PATH` counts.
                 ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
                 _ if is_playbook => continue,
@@ -138,11 +139,18 @@ impl<'a> Checker<'a> {
         for id in self.loaded.implied.iter().flat_map(|implied| &tasks_of[*implied]) {
             scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
         }
+
+        for (current, stored) in ALIASES {
+            if let Some(ids) = scope.get(stored).cloned() {
+                scope.entry(current.to_string()).or_insert(ids);
+            }
+        }
         scope
     }
 
     fn declare_task(&mut self, module: usize, task: &'a ast::Task) -> u32 {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
+        let name = self.declared_name(module, &name).to_string();
         let first = self.text(task.words[0]);
         if RESERVED.contains(&first) {
             self.report(Problem::KeywordAsVerb(first), task.words[0]);
@@ -170,7 +178,7 @@ impl<'a> Checker<'a> {
     fn task_params(&mut self, module: usize, id: u32, task: &'a ast::Task) -> Vec<TaskParam> {
         let mut params: Vec<TaskParam> = Vec::new();
         for (param, positional) in &task.params {
-            let name = self.text(param.name).to_string();
+            let name = self.declared_name(module, self.text(param.name)).to_string();
             if params.iter().any(|p| p.name == name) {
                 self.duplicate("parameter", param.name);
                 continue;
@@ -266,7 +274,9 @@ impl<'a> Checker<'a> {
         };
         for (slot, param) in self.tasks[id].params.iter().enumerate() {
             let mut names = declaration.params.iter().map(|(p, _)| p.name);
-            if let Some(name) = names.find(|name| self.loaded.sources.slice(*name) == param.name) {
+            if let Some(name) =
+                names.find(|name| self.tasks[id].slot_of(self.loaded.sources.slice(*name)) == Some(slot))
+            {
                 self.references.declare(slot as u32, &param.name, &param.ty, name, within);
             }
         }

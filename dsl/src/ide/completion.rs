@@ -99,7 +99,7 @@ impl Analysis {
             Context::Setting => {
                 for (at, param) in self.model.params.iter().enumerate() {
                     let doc = self.describe(Meaning::Param(at as u32), &param.name).unwrap_or_default();
-                    let label = format!("{}=", param.name);
+                    let label = format!("{}=", param.shown_name());
                     list.add(&label, CompletionKind::Argument, &param.ty.to_string(), &doc);
                 }
             }
@@ -170,7 +170,11 @@ impl Analysis {
         let mut verbs: Vec<_> = scope.iter().filter(|(name, _)| name.starts_with(begin)).collect();
         verbs.sort_unstable();
         for (name, id) in verbs.into_iter().filter_map(|(name, ids)| Some((name, *ids.first()?))) {
-            let Some(task) = self.model.tasks().get(id as usize).filter(|task| fits(task)) else { continue };
+            let Some(task) =
+                self.model.tasks().get(id as usize).filter(|task| fits(task) && task.shown(name) == name)
+            else {
+                continue;
+            };
             let doc = self.describe(Meaning::Verb(id), name).unwrap_or_default();
             list.add(name, CompletionKind::Verb, &task.module, &doc);
         }
@@ -179,21 +183,32 @@ impl Analysis {
     /// Proposes the verbs that begin with some words. Those of shipped modules need no `use`.
     fn longer_verbs(&self, list: &mut List, begin: &str) {
         self.verbs(list, begin, |_| true);
-        for (name, module) in self.model.shipped_verbs.iter().filter(|(name, _)| name.starts_with(begin)) {
+        for (name, module) in self
+            .model
+            .shipped_verbs
+            .iter()
+            .filter(|(name, _)| name.starts_with(begin) && crate::aliases::current(name) == name)
+        {
             list.add(name, CompletionKind::Verb, module, "");
         }
     }
 
     fn arguments(&self, list: &mut List, id: u32, task: &Task, front: &[&str]) {
         let given = |name: &str| front.windows(2).any(|pair| pair == [name, "="]);
-        for (at, param) in task.params.iter().enumerate().filter(|(_, p)| !given(&p.name)) {
+        for (at, param) in
+            task.params.iter().enumerate().filter(|(_, p)| !given(&p.name) && !given(task.shown(&p.name)))
+        {
             let doc = self.describe(Meaning::Argument(id, at as u32), &param.name).unwrap_or_default();
             let detail = param.ty.to_string();
             // Required arguments come first.
             let first = list.all.iter().position(|p| p.kind == CompletionKind::Argument);
             let required = first.filter(|_| param.default.is_none());
-            let completion =
-                list.completion(&format!("{}=", param.name), CompletionKind::Argument, &detail, &doc);
+            let completion = list.completion(
+                &format!("{}=", task.shown(&param.name)),
+                CompletionKind::Argument,
+                &detail,
+                &doc,
+            );
             list.all.insert(required.unwrap_or(list.all.len()), completion);
         }
     }
@@ -207,7 +222,7 @@ impl Analysis {
             Purpose::Argument { words, verb, name } => {
                 let (_, task, used) = self.verb(&words[..verb])?;
                 match name {
-                    Some(name) => task.params.iter().find(|p| p.name == name).map(|p| p.ty.clone()),
+                    Some(name) => task.slot_of(name).map(|slot| task.params[slot].ty.clone()),
                     None => {
                         // After a comma, the position still belongs to the previous argument.
                         let words = &words[..words.len() - 1];

@@ -9,6 +9,7 @@ use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
 impl Problem<'_> {
     /// Creates a diagnostic about the whole file.
+    #[expect(clippy::too_many_lines, reason = "one arm for each problem")]
     pub(crate) fn of_file(self) -> Diagnostic {
         match self {
             Problem::Consequence => error("", "this is a consequence of another error"),
@@ -524,17 +525,9 @@ impl Problem<'_> {
                     .hint("rename it, or remove this line to use the existing one")
             }
             Problem::NotInABasedPlaybook(word) => {
-                let problem =
-                    error(code::K0907, format!("`{word}` is not allowed in a playbook that extends another"))
-                        .label("defined by the base playbook");
-                if word == "on failure" {
-                    problem.hint(
-                        "use a hook such as `on step failed`; the built-in upgrades also accept `set \
-                     failures=NUMBER`",
-                    )
-                } else {
-                    problem.hint("add steps with `at stage NAME { after { ... } }`")
-                }
+                error(code::K0907, format!("`{word}` is not allowed in a playbook that extends another"))
+                    .label("defined by the base playbook")
+                    .hint("add steps with `at stage NAME { after { ... } }`")
             }
             Problem::UnknownPlaybook { path, why } => {
                 error(code::K0908, format!("cannot extend `{path}`: {why}"))

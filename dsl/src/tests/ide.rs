@@ -74,7 +74,7 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "install ¦",
         expect![
-            "install runtime for `install `, install crictl for `install `, kubeadm, kubelet, kubectl, version=, packages=, node=, down=, stops_gracefully="
+            "install listed etcd patches for `install `, install runtime for `install `, install crictl for `install `, kubeadm, kubelet, kubectl, version=, packages=, node=, down=, stops_gracefully="
         ],
     );
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
@@ -134,7 +134,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, job_wait=, job_selector=, bypass_pdbs=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, canary_pods=, url=, harm=, api_harm=, api_leave=, api_join=, turn_off=, mirror=, key=, window=, target="]
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, job_wait=, job_selector=, bypass_pdbs=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, canary_pods=, url=, max_downtime=, max_api_downtime=, api_leave=, api_join=, turn_off=, mirror=, key=, window=, target="]
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
@@ -206,7 +206,7 @@ fn completion_proposes_the_names_in_scope() {
 fn completion_at_the_top_level_proposes_items_and_their_parts() {
     expect!["use, playbook, param, stage, task, native task, on failure, test, at, set, hosts"]
         .assert_eq(&completions("playbook \"p\"\n¦"));
-    expect!["std/preflight for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`, std/runtime for `std/ku`"]
+    expect!["std/preflight for `std/ku`, std/optional for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`, std/runtime for `std/ku`"]
         .assert_eq(&completions("playbook \"p\"\nuse std/etcd, std/ku¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("param x: ¦"));
@@ -239,6 +239,7 @@ fn hovers(line: &str, expect: Expect) {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn hover_describes_a_word() {
     hovers(
         "ca|lm note=\"x\"",

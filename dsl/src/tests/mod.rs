@@ -20,10 +20,11 @@ use crate::{Checked, check as check_program};
 /// The shipped modules and the files of a test.
 pub(crate) struct Files<'t>(pub(crate) &'t [(&'t str, &'t str)]);
 
-pub(crate) const STD: [(&str, &str); 13] = [
+pub(crate) const STD: [(&str, &str); 14] = [
     ("std/run", include_str!("../../../stdlib/src/commands/run.kup")),
     ("std/node", include_str!("../../../stdlib/src/node/node.kup")),
     ("std/preflight", include_str!("../../../stdlib/src/preflight/preflight.kup")),
+    ("std/optional", include_str!("../../../stdlib/src/optional.kup")),
     ("std/schedule", include_str!("../../../stdlib/src/schedule.kup")),
     ("std/etcd", include_str!("../../../stdlib/src/etcd/etcd.kup")),
     ("std/kubeadm", include_str!("../../../stdlib/src/kubeadm/upgrade/kubeadm.kup")),

@@ -46,13 +46,14 @@ use self::outages::Outages;
 pub(crate) use self::servers::unanswered;
 pub use self::servers::{ServerProblem, Severity, is_server, takes_server_away};
 use self::versions::Versions;
+use crate::claim::Name;
 pub use crate::component::is_combined;
 use crate::inventory::Inventory;
 pub(crate) use crate::plan::rollback::commands::MANIFESTS;
 pub use crate::plan::service::{
     kept_out, returned, rotated_in, rotated_out, started, stopped, upgraded_server,
 };
-use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
+use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, service};
 
 /// A schedule in which a plan breaks a law.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -208,7 +209,10 @@ impl Judge<'_> {
             let step = self.plan.step(id);
             let Undo::OneWay(why) = &step.undo else { continue };
             // An attached step must not close the way back of the playbook without a word.
-            let counts = rolls_back || self.plan.is_attached(id);
+            // Nobody can add an undo to the upgrade of a control plane, and the plan shows this point of no return.
+            let upgrades_server =
+                Name::Applied.is_in(&step.ensures) || service::upgraded_server(step).is_some();
+            let counts = (rolls_back && !upgrades_server) || self.plan.is_attached(id);
             if counts && step.changes() && self.is_new(id, Law::UndoOrSaySo) {
                 let text = format!("the run cannot be rolled back after `{}`: {why}", step.action);
                 let fix = "add an `undo` block to the step, or `allow no-undo \"reason\"`";

@@ -61,7 +61,9 @@ pub use self::attachments::{AttachedBlock, Attachment, IdleLine, OwnValue, own_v
 pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
-pub use self::build::{USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments};
+pub use self::build::{
+    USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments, with_drains_as_undos,
+};
 pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
@@ -168,6 +170,9 @@ pub struct Plan {
     /// The places of each `before` block and its `after` block, outside of attachments. Empty in plans of kup 0.8.0 and older.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub brackets: Vec<(Span, Span)>,
+    /// The user's parameters and tasks that have the stored name of a renamed one of kup. Screens do not rename them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub own_names: Vec<String>,
     /// The drains for which the playbook itself writes `emptydir=refuse`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub refusing_drains: BTreeSet<StepId>,
@@ -299,7 +304,12 @@ impl Plan {
         if let Some(Value::Version(target)) = self.params.get(TARGET) { Some(target) } else { None }
     }
 
-    /// Returns whether the setting `way_back` asks for a rollback window.
+    /// Returns the name for messages, given the stored name of a parameter or a task.
+    pub fn shown_name<'n>(&self, name: &'n str) -> &'n str {
+        if self.own_names.iter().any(|own| own == name) { name } else { dsl::aliases::current(name) }
+    }
+
+    /// Returns whether the setting `rollback_window` asks for a rollback window.
     pub fn has_rollback_window(&self) -> bool {
         matches!(self.params.get("way_back"), Some(Value::Duration(1..)))
     }

@@ -75,7 +75,8 @@ impl NewSettings {
     pub fn text(&self) -> String {
         let mut parts = Vec::new();
         for (name, value) in &self.settings {
-            parts.push(format!("{name}={value} (was {})", self.was.get(name).map_or("none", String::as_str)));
+            let was = self.was.get(name).map_or("none", String::as_str);
+            parts.push(format!("{}={value} (was {was})", dsl::aliases::current(name)));
         }
         parts.join(", ")
     }

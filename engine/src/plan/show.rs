@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use dsl::aliases::ALIASES;
 use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::{IndexMap, IndexSet};
@@ -15,10 +16,27 @@ use crate::problem::Accepted;
 
 /// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
+    let plan = &with_stored_names(plan);
     let mut out = show_steps(plan, inventory, &|_| Vec::new());
     out.push('\n');
     summary(&mut out, plan);
     out
+}
+
+/// Returns a plan whose texts have the stored names of verbs, arguments and settings.
+fn with_stored_names(plan: &Plan) -> Plan {
+    let mut plan = plan.clone();
+    for (current, stored) in ALIASES {
+        plan.own_names.push(stored.to_string());
+        for step in &mut plan.steps {
+            if step.action == stored && step.text.starts_with(current) {
+                step.text.replace_range(..current.len(), stored);
+            } else if step.args.keys().any(|name| name == stored) {
+                step.text = step.text.replace(&format!(" {current}="), &format!(" {stored}="));
+            }
+        }
+    }
+    plan
 }
 
 /// Returns each step of the plan, with its nodes and hooks. `details` returns the lines to print under a step.
@@ -106,8 +124,8 @@ fn waits(plan: &Plan, stage: ScopeId, last: &mut BTreeSet<ScopeId>) -> String {
 /// Returns the parameters that were given on one line, each with its value and the origin of the value.
 pub fn params(plan: &Plan) -> String {
     let of = |(name, value): (&String, &Value)| match plan.origins.get(name) {
-        Some(origin) => format!("{name}={} ({origin})", value.brief()),
-        None => format!("{name}={}", value.brief()),
+        Some(origin) => format!("{}={} ({origin})", plan.shown_name(name), value.brief()),
+        None => format!("{}={}", plan.shown_name(name), value.brief()),
     };
     let default = Origin::Default.to_string();
     let given = plan.params.iter().filter(|(name, _)| plan.origins.get(*name) != Some(&default));
@@ -345,7 +363,7 @@ impl Stages<'_> {
                 self.scope(out, id, depth + 1);
             }
             ScopeKind::Task(name) => {
-                line(out, depth, name);
+                line(out, depth, self.plan.shown_name(name));
                 self.gate(out, Gate::Scope(id), depth + 1);
                 self.scope(out, id, depth + 1);
             }

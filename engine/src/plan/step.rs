@@ -139,7 +139,8 @@ impl Step {
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.
-        if !self.text.starts_with(&self.action) {
+        if !self.text.starts_with(&self.action) && !self.text.starts_with(dsl::aliases::current(&self.action))
+        {
             return self.text.clone();
         }
         let mut is_quoted = false;

@@ -76,7 +76,10 @@ pub(super) fn new_values(advice: &Advice, plan: &Plan, args: Option<&RunOptions>
             _ => {}
         }
     }
-    values.retain(|name, value| plan.params.get(name).is_some_and(|known| known.to_string() != *value));
+    values.retain(|name, value| {
+        dsl::aliases::find(name, |name| plan.params.get(name))
+            .is_some_and(|known| known.to_string() != *value)
+    });
     values
 }
 

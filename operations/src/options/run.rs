@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
+use dsl::aliases;
 use dsl::written::Release;
 use serde::{Deserialize, Serialize};
 
@@ -200,9 +201,9 @@ pub fn split_setting(pair: &str) -> Option<(&str, &str)> {
     pair.split_once('=').map(|(name, value)| (name.trim(), value))
 }
 
-/// Returns whether such a pair is for a parameter.
+/// Returns whether such a pair is for a parameter, by its current or its stored name.
 pub fn sets(pair: &str, name: &str) -> bool {
-    split_setting(pair).is_some_and(|(own, _)| own == name)
+    split_setting(pair).is_some_and(|(own, _)| aliases::stored(own) == aliases::stored(name))
 }
 
 /// Returns whether `--with` names a file, and not a shipped extension or one of a library.

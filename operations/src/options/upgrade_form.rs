@@ -4,7 +4,7 @@
 use dsl::program::TARGET;
 use serde::{Deserialize, Serialize};
 
-use crate::options::run::{RunOptions, split_setting};
+use crate::options::run::{RunOptions, sets, split_setting};
 use crate::shell_word;
 
 /// What a user has written instead of a playbook.
@@ -14,7 +14,7 @@ pub struct UpgradeForm {
     pub version: String,
     /// The version that kup has chosen for it, such as `v1.37.3`.
     pub target: String,
-    /// The parameters that were given by their own options, such as `way_back` by `--way-back`.
+    /// The parameters that were given by their own options, such as `rollback_window` by `--rollback-window`.
     pub options: Vec<String>,
 }
 
@@ -29,7 +29,8 @@ impl UpgradeForm {
                 Some((TARGET, target)) if target == self.target => {}
                 // A hint has suggested another version.
                 Some((TARGET, target)) => version = target,
-                Some((name, value)) if self.options.iter().any(|option| option == name) => {
+                Some((name, value)) if self.options.iter().any(|option| sets(pair, option)) => {
+                    let name = dsl::aliases::current(name);
                     options += &format!(" --{} {}", name.replace('_', "-"), shell_word(value));
                 }
                 _ => set.push(pair.clone()),
@@ -62,7 +63,10 @@ mod tests {
     #[test]
     fn each_command_keeps_the_version_and_the_options() {
         for (verb, command) in [("run", "upgrade"), ("plan", "plan"), ("rehearse", "rehearse")] {
-            assert_eq!(typed().words(verb), format!("kup {command} v1.37 --way-back 7d --set failures=2"));
+            assert_eq!(
+                typed().words(verb),
+                format!("kup {command} v1.37 --rollback-window 7d --set failures=2")
+            );
         }
     }
 
@@ -78,7 +82,9 @@ mod tests {
         let mut args = typed();
         args.set_value("target", "v1.37.4");
 
-        assert!(args.words("run").starts_with("kup upgrade v1.37.4 --way-back"));
-        assert!(typed().with_exact_version().words("run").starts_with("kup upgrade v1.37.3 --way-back"));
+        assert!(args.words("run").starts_with("kup upgrade v1.37.4 --rollback-window"));
+        assert!(
+            typed().with_exact_version().words("run").starts_with("kup upgrade v1.37.3 --rollback-window")
+        );
     }
 }

@@ -33,9 +33,9 @@ pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
         return Err(error(message, HOW_TO_WRITE));
     }
     if settings.harm.is_some() && settings.urls.is_empty() {
-        let hint = "add `--set url=https://shop.example/healthz`; for the API server, use `api_harm`";
+        let hint = "add `--set url=https://shop.example/healthz`; for the API server, use `max_api_downtime`";
         return Err(error(
-            "`harm` limits the downtime of each URL in `url`, but `url` is empty".to_string(),
+            "`max_downtime` limits the downtime of each URL in `url`, but `url` is empty".to_string(),
             hint,
         ));
     }

@@ -64,10 +64,9 @@ struct Parts {
 
 impl Parts {
     fn of(plan: &Plan, paths: &WrittenPaths) -> Parts {
-        let settings = plan
-            .params
-            .iter()
-            .map(|(name, value)| (name.clone(), paths.restore(&value.to_string()).into_owned()));
+        let settings = plan.params.iter().map(|(name, value)| {
+            (plan.shown_name(name).to_string(), paths.restore(&value.to_string()).into_owned())
+        });
         let files =
             plan.files.hashes.iter().map(|(path, hash)| (paths.restore(path).into_owned(), hash.clone()));
         let changes = plan.steps.iter().filter(|step| step.changes());
@@ -100,6 +99,10 @@ pub(super) fn of_older_kup(plan: &Plan) -> Vec<String> {
         let mut old = plan.clone();
         old.params.shift_remove("snapshots");
         hashes.push(plan::digest(&old));
+    }
+    // That playbook wrote out the undo of its `uncordon`.
+    if PlaybookId::of(&plan.title) == PlaybookId::BuiltIn("kubeadm-minor") {
+        hashes.push(plan::digest(&plan::with_drains_as_undos(plan)));
     }
     hashes
 }

@@ -30,7 +30,7 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
-use crate::plan::checks::{gone, in_place, needs, only, symptoms};
+use crate::plan::checks::{bypassed_steps, gone, in_place, needs, only, symptoms};
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Reason;
@@ -205,6 +205,7 @@ fn expand(
             .to_string();
         Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
     })?;
+    bypassed_steps::check(program, &plan).map_err(|error| Refusal::Params(vec![error]))?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
         plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();

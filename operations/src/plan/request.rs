@@ -79,6 +79,7 @@ impl RunRequest {
             return Err(Error::reported(Exit::Usage));
         };
 
+        params::use_stored_names(&program, &mut params)?;
         let unused = UnusedSettings::take(cx, &program, &extensions, &mut params)?;
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;

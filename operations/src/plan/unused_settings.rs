@@ -1,6 +1,7 @@
 //! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them only
 //! get a note. A restriction is never dropped: a plan that would violate it is refused.
 
+use dsl::aliases;
 use dsl::eval::Data;
 use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
 use dsl::value::{Batch, Value};
@@ -77,7 +78,7 @@ impl UnusedSettings {
         let plan = &planned.plan;
         let mut notes = Vec::new();
         if !self.0.is_empty() {
-            let names = Vec::from_iter(self.0.keys().map(String::as_str)).join(", ");
+            let names = Vec::from_iter(self.0.keys().map(|name| aliases::current(name))).join(", ");
             notes.push(format!("settings that this playbook does not use: {names}"));
         }
 
@@ -118,7 +119,8 @@ impl UnusedSettings {
         let mut errors = Vec::new();
         for (name, (value, origin)) in &self.0 {
             if let Some((why, fix)) = violation(name, value, plan, inventory) {
-                let lift = format!("`--set {name}={}`", off(name));
+                let shown = aliases::current(name);
+                let lift = format!("`--set {shown}={}`", off(name));
                 let hint = match (PlaybookId::of(&plan.title), name.as_str()) {
                     (PlaybookId::BuiltIn(_), "api_leave") => format!(
                         "remove the node from the load balancer by hand, run with {lift}, then add the node back"
@@ -126,7 +128,7 @@ impl UnusedSettings {
                     _ => format!("use {lift} to run without it, or {fix}"),
                 };
                 errors.push(ParamError {
-                    message: format!("this playbook cannot obey `{name}` ({origin}): {why}"),
+                    message: format!("this playbook cannot obey `{shown}` ({origin}): {why}"),
                     hint,
                     missing: None,
                 });
@@ -202,8 +204,8 @@ fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
 /// Returns the error for a name that is closest to an unused setting or a connection key, which the plan cannot suggest.
 fn typo(program: &Program, name: &str, origin: &Origin) -> Option<ParamError> {
     let known = program.params.iter().chain(&settings::shared().params);
-    let near = dsl::nearest(name, known.map(|param| param.name.as_str()).chain(connection::KEYS))?;
-    find(program, near).is_none().then(|| ParamError {
+    let near = dsl::nearest(name, known.map(Param::shown_name).chain(connection::KEYS))?;
+    aliases::find(near, |near| find(program, near)).is_none().then(|| ParamError {
         message: format!("{origin}: unknown parameter `{name}`"),
         hint: format!("did you mean `{near}`?"),
         missing: None,

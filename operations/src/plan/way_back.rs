@@ -356,7 +356,9 @@ impl LaterRuns<'_> {
         let passed_on = self.plan.params.iter().filter(is_passed_on);
         set.iter()
             .cloned()
-            .chain(passed_on.map(|(name, value)| format!("{name}={}", written(value))))
+            .chain(
+                passed_on.map(|(name, value)| format!("{}={}", self.plan.shown_name(name), written(value))),
+            )
             .collect()
     }
 
@@ -408,7 +410,7 @@ fn until(plan: &Plan, ends: &[(StepId, &str)]) -> String {
         let step = plan.step(*id);
         actions.entry(&step.action).or_default().insert(step.node.as_deref());
     }
-    // With `way_back`, the same verb has run before, and that step has an undo.
+    // With `rollback_window`, the same verb has run before, and that step has an undo.
     let is_repeated = ends.first().is_some_and(|(id, _)| {
         let end = plan.step(*id);
         let is_same = |step: &Step| step.changes() && step.action == end.action && step.node == end.node;

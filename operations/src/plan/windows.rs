@@ -16,7 +16,7 @@ use crate::plan::estimate::{Estimate, about};
 use crate::plan::names::stage;
 use crate::plan::planning::Planned;
 
-/// Work that resumes after this time, in milliseconds, may use another window: the playbook has waited on purpose, as with `way_back=7d`.
+/// Work that resumes after this time, in milliseconds, may use another window: the playbook has waited on purpose, as with `rollback_window=7d`.
 const LONG_SOAK: u64 = 24 * 60 * 60 * 1000;
 
 /// The work does not fit into one opening of a window.

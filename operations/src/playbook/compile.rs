@@ -188,5 +188,5 @@ pub fn own_digest(sources: &Sources) -> String {
 /// Returns whether a shipped playbook has a parameter or a setting.
 pub fn has_param(playbook: &Shipped, name: &str) -> bool {
     let program = check(Path::new(&playbook.path()), playbook.text, &[]).program;
-    program.is_some_and(|program| program.params.iter().any(|param| param.name == name))
+    program.is_some_and(|program| program.params.iter().any(|param| param.name == dsl::aliases::stored(name)))
 }

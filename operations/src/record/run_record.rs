@@ -263,7 +263,9 @@ impl RunRecord {
         let mut args = load_run_options(&self.folder)?;
         for (_, event) in &self.recorded.events {
             if let Event::SettingsChanged(new) = event {
-                new.settings.iter().for_each(|(name, value)| args.set_value(name, value));
+                new.settings
+                    .iter()
+                    .for_each(|(name, value)| args.set_value(self.stored.plan.shown_name(name), value));
             }
         }
 
@@ -287,7 +289,8 @@ impl RunRecord {
         let default = Origin::Default.to_string();
         let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
         let given = plan.params.iter().filter(|(name, _)| is_given(name));
-        let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", value.brief())).collect();
+        let given: Vec<String> =
+            given.map(|(name, value)| format!("{}={}", plan.shown_name(name), value.brief())).collect();
         let given = if given.is_empty() { String::new() } else { format!(": {}", given.join(", ")) };
         one_line(&format!("{}{given}", plan.title))
     }

@@ -528,8 +528,8 @@ fn unnumbered(name: &str) -> &str {
 
 /// Returns whether a step has an argument. Its text leaves out defaults, and a `name` replaces it.
 fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
-    let is_shown = || {
-        step.text.match_indices(wanted.text.as_str()).any(|(at, text)| {
+    let is_shown = |shown: &str| {
+        step.text.match_indices(shown).any(|(at, text)| {
             let rest = &step.text[at + text.len()..];
             step.text[..at].ends_with([' ', ',']) && (rest.is_empty() || rest.starts_with([' ', ',']))
         })
@@ -540,7 +540,8 @@ fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
         }
         (given, wanted) => wanted.is_some() && given == wanted.as_ref(),
     };
-    is_given || is_shown()
+    let renamed = wanted.text.replacen(&wanted.param, dsl::aliases::current(&wanted.param), 1);
+    is_given || is_shown(&wanted.text) || is_shown(&renamed)
 }
 
 fn list(plan: &Plan, ids: &[StepId]) -> String {

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use dsl::aliases;
 use dsl::eval::Data;
 use engine::params::RawValue;
 
@@ -41,7 +42,7 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
 
     let overridden = params::pairs("--set", "VALUE", set)?;
     let mut changed = differences(saved, &first, &given);
-    changed.retain(|(key, _)| !overridden.contains_key(key));
+    changed.retain(|(key, _)| !overridden.keys().any(|name| aliases::stored(name) == aliases::stored(key)));
 
     let mut keys = Vec::new();
     let mut pairs = set.to_vec();
@@ -88,6 +89,9 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
 /// Returns the parameters that differ, each with the file's value if it has a valid one.
 fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(String, Option<String>)> {
     let Some(playbook) = stored_playbook::read(saved) else { return Vec::new() };
+    let mut given = given.clone();
+    // A file with both names of a setting is compared by the old one.
+    _ = params::use_stored_names(&playbook.program, &mut given);
     let first_file = first.values.as_deref().and_then(Path::file_name);
 
     let mut found = Vec::new();
@@ -107,9 +111,9 @@ fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(Str
         let known = [saved.plan().params.get(name), saved.scheduler().plan().params.get(name)];
         match given.get(name).map(|given| given.value(&param.ty)) {
             Some(Ok(value)) if known.contains(&Some(&value)) => {}
-            Some(value) => found.push((name.clone(), value.ok().as_ref().map(written))),
+            Some(value) => found.push((param.shown_name().to_string(), value.ok().as_ref().map(written))),
             None if first_file.is_some() && Path::new(origin).file_name() == first_file => {
-                found.push((name.clone(), None));
+                found.push((param.shown_name().to_string(), None));
             }
             None => {}
         }

@@ -1,5 +1,6 @@
 //! Reads the values of `kup resume --set`, and explains why a run cannot take them.
 
+use dsl::aliases;
 use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
@@ -27,9 +28,14 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
         let reason = "it was planned by an older kup, and its playbook has changed or is not on this machine";
         return Err(with_new_run(refuse(reason), saved, pairs));
     };
-    let given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
+    let mut given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
+    params::use_stored_names(&playbook.program, &mut given)?;
     logins::refuse(&playbook.program, &playbook.sources, &given)?;
 
+    let stored_name = |name: &str| {
+        if given.contains_key(name) { name.to_string() } else { aliases::stored(name).to_string() }
+    };
+    let texts = texts.into_iter().map(|(name, text)| (stored_name(&name), text)).collect();
     match change(saved, &playbook, &texts) {
         Ok(None) => Ok(None),
         Ok(Some(Change { settings, plan })) => {

@@ -120,7 +120,7 @@ impl Target {
         Target::choose(&cluster, release)
     }
 
-    /// Returns the options of the run. Fails if its playbook has no parameter for an option such as `--way-back`.
+    /// Returns the options of the run. Fails if its playbook has no parameter for an option such as `--rollback-window`.
     pub fn options(&self, upgrade: &Upgrade) -> Result<RunOptions> {
         let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
         if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {

@@ -190,6 +190,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let origins = IndexMap::new();
     Plan {
         brackets: Vec::new(),
+        own_names: Vec::new(),
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),

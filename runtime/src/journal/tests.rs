@@ -93,6 +93,7 @@ pub(crate) fn plan() -> Plan {
     };
     Plan {
         brackets: Vec::new(),
+        own_names: Vec::new(),
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),

@@ -40,8 +40,8 @@ pub(crate) struct RunArgs {
     #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
     failures: Option<u32>,
     /// Rollback window: how long `kup rollback` can restore the old version, e.g. 7d.
-    #[arg(long, value_name = "DURATION")]
-    way_back: Option<String>,
+    #[arg(long, alias = "way-back", value_name = "DURATION")]
+    rollback_window: Option<String>,
     /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) with: Vec<PathBuf>,
@@ -173,12 +173,12 @@ impl RunArgs {
         RunArgs { file: self.options().file, sim: Some(shape), ..self.clone() }
     }
 
-    /// Returns the settings that were given by their own option, such as `way_back` by `--way-back`, with their values.
+    /// Returns the settings that were given by their own option, such as `rollback_window` by `--rollback-window`, with their values.
     fn named_settings(&self) -> Vec<(&'static str, String)> {
         let settings = [
             ("window", self.window.clone()),
             ("failures", self.failures.map(|number| number.to_string())),
-            ("way_back", self.way_back.clone()),
+            ("rollback_window", self.rollback_window.clone()),
         ];
         settings.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }
@@ -190,7 +190,7 @@ impl RunArgs {
             target,
             window: _,
             failures: _,
-            way_back: _,
+            rollback_window: _,
             with,
             set,
             set_file,

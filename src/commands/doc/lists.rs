@@ -114,7 +114,11 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
 pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v Verb>) {
     for verb @ Verb { name, module, .. } in verbs {
         answer.object(verb, |layout| {
-            row(layout, name, &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()))
+            row(
+                layout,
+                dsl::aliases::current(name),
+                &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()),
+            )
         });
     }
 }

@@ -7,6 +7,7 @@ mod lists;
 use std::fs;
 use std::path::Path;
 
+use dsl::aliases;
 use dsl::explanation::explanations;
 use operations::library::shipped;
 use operations::options::run::is_extension_file;
@@ -175,7 +176,7 @@ fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
 
 /// Adds the verb with a name, or else lists those that begin with it. Returns false if there are none.
 fn add_verbs(answer: &mut Answer, reference: &Reference, name: &str, source: bool) -> bool {
-    if let Some(verb) = reference.verbs().find(|verb| verb.name == name) {
+    if let Some(verb) = reference.verbs().find(|verb| verb.name == aliases::stored(name)) {
         match reference.modules.iter().find(|module| source && module.name == verb.module) {
             Some(module) => answer.text(module.text),
             None => answer.object(verb, |layout| verb_text(verb, layout)),
@@ -184,12 +185,14 @@ fn add_verbs(answer: &mut Answer, reference: &Reference, name: &str, source: boo
     }
 
     let start = format!("{name} ");
-    let longer: Vec<&Verb> = reference.verbs().filter(|verb| verb.name.starts_with(&start)).collect();
+    let longer: Vec<&Verb> =
+        reference.verbs().filter(|verb| aliases::current(&verb.name).starts_with(&start)).collect();
     lists::verbs(answer, longer.iter().copied());
     !longer.is_empty()
 }
 
 fn verb_text(Verb { name, module, doc, header, .. }: &Verb, layout: Layout) -> String {
+    let name = aliases::current(name);
     let indented = |text: &str| text.lines().map(|line| format!("\n  {line}")).collect::<String>();
     let mut about = doc.clone();
     if layout != Layout::UNLIMITED {
@@ -246,7 +249,7 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
 /// Adds the playbook or the error with this name, and the pages that mention it. Returns false if there are none.
 fn add_search(answer: &mut Answer, reference: &Reference, topic: &str, has_entry: bool) -> bool {
     let namesake = namesake(reference, topic);
-    let hits = search(pages::all(), topic);
+    let hits = search(pages::all(), aliases::current(topic));
     if namesake.is_none() && hits.is_empty() {
         return false;
     }

@@ -251,6 +251,7 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
             continue;
         }
 
+        let name = plan.shown_name(name);
         params.push(match origin {
             Some(origin) if !is_default => format!("{name} = {} ({origin})", value.brief()),
             Some(_) | None => format!("{name} = {}", value.brief()),

@@ -279,7 +279,7 @@ impl PlanView<'_> {
         }
         if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
             page.paragraph(
-                "`smooth` adds API server flags that remain after the run. See `kup doc how-it-works`.",
+                "`graceful_shutdown` adds API server flags that remain after the run. See `kup doc how-it-works`.",
             );
         }
 

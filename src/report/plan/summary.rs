@@ -133,7 +133,7 @@ impl PlanView<'_> {
         let mut values = Vec::new();
         for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
             if name != "target" || self.upgrade().is_none() {
-                values.push(format!("{name}={}", value.brief()));
+                values.push(format!("{}={}", plan.shown_name(name), value.brief()));
             }
         }
 
@@ -283,7 +283,7 @@ impl PlanView<'_> {
         let now = self.planned.session.inventory.version.as_ref();
         let is_patch = self.planned.plan.target().zip(now).is_some_and(|(to, now)| to.minor() == now.minor());
         if !later.is_empty() && !is_patch && params.get("way_back") == Some(&Value::Duration(0)) {
-            let text = "with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`";
+            let text = "with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`";
             section.lines.push(Line::of(text));
         }
         section

@@ -2,7 +2,7 @@
 //! <https://docs.aws.amazon.com/eks/latest/userguide/update-cluster.html>, and the reference of the commands:
 //! <https://docs.aws.amazon.com/cli/latest/reference/eks/>
 //!
-//! With `way_back`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
+//! With `rollback_window`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
 //! <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
 
 use crate::budgets::protected_pod;
@@ -79,7 +79,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     if to < now {
         findings.refuse_text(format!(
-            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `way_back`, and EKS allows a rollback within 7 days"
+            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `rollback_window`, and EKS allows a rollback within 7 days"
         ));
     } else if to.minor > now.minor + 1 {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which EKS does not allow"));

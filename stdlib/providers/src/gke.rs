@@ -95,7 +95,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     if to < now {
         findings.refuse_text(format!(
-            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `way_back`, and GKE allows a downgrade to an older patch"
+            "{now} to {to} is a downgrade: `kup rollback` can roll back a run that used `rollback_window`, and GKE allows a downgrade to an older patch"
         ));
     } else if to.minor > now.minor + 1 {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which GKE does not allow"));
@@ -108,7 +108,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     check_way_back(cx, "GKE", &mut findings);
     if !way_back(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
         findings.refuse_text(format!(
-            "GKE supports a rollback window only for minor upgrades to {SINCE} or later: remove `way_back`"
+            "GKE supports a rollback window only for minor upgrades to {SINCE} or later: remove `rollback_window`"
         ));
     }
     let location = args::text(cx, "location")?;

@@ -239,7 +239,8 @@ pub(crate) fn way_back(cx: &Context) -> Duration {
 /// Refuses a way back that is longer than the provider keeps it open.
 pub(crate) fn check_way_back(cx: &Context, provider: &str, findings: &mut Findings) {
     if way_back(cx) > WAY_BACK {
-        let text = format!("{provider} limits the rollback window to 7 days: set a shorter `way_back`");
+        let text =
+            format!("{provider} limits the rollback window to 7 days: set a shorter `rollback_window`");
         findings.refuse_text(text);
     }
 }

@@ -62,7 +62,8 @@ impl Downtime {
         }
 
         let Settings { api_harm, harm, .. } = self.watch.settings;
-        let (setting, budget) = if subject == API { ("api_harm", api_harm) } else { ("harm", harm) };
+        let (setting, budget) =
+            if subject == API { ("max_api_downtime", api_harm) } else { ("max_downtime", harm) };
         let mut budget = budget.map(Duration::from_millis);
 
         // The journal gets only the changes of the reading.

@@ -1,5 +1,5 @@
 //! `update etcd servers`: keeps a lasting list of the members of a stacked etcd in `--etcd-servers` true, or removes it. kubeadm
-//! does not change this list when a member joins or leaves. `smooth=true` of kup 0.4.0 has added such a list.
+//! does not change this list when a member joins or leaves. `graceful_shutdown=true` of kup 0.4.0 has added such a list.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -74,7 +74,7 @@ pub(crate) async fn judge(
     };
     if is_list(&kept) {
         let text = format!(
-            "--{FLAG} in the ClusterConfiguration lists several etcd members, as set by `smooth=true` \
+            "--{FLAG} in the ClusterConfiguration lists several etcd members, as set by `graceful_shutdown=true` \
              in kup 0.4.0. One hung member can stall all API servers for about 40 seconds"
         );
         let hint = Advice::new(

@@ -1,4 +1,4 @@
-//! Decides whether a setting that kubeadm would lose is dangerous. `lost=allow` only permits the other losses.
+//! Decides whether a setting that kubeadm would lose is dangerous. `overwrite_edits=allow` only permits the other losses.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! `note pods` and `wait pods`: record the controllers of a node's pods before a drain, and wait until the pods of
+//! `record pods` and `wait pods`: record the controllers of a node's pods before a drain, and wait until the pods of
 //! these controllers are Ready again on any node. A server that loads a model needs many minutes after its start
 //! until it is Ready, and the next node must not be drained during this time.
 
@@ -19,7 +19,7 @@ use crate::verb::*;
 /// How often the pods are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Implements `note pods`.
+/// Implements `record pods`.
 pub(crate) struct NotePods;
 
 /// Implements `wait pods`.
@@ -129,7 +129,7 @@ fn owners(cx: &Context) -> Result<BTreeSet<Owner>> {
         match (parts.next(), parts.next(), parts.next()) {
             (Some(namespace), Some(kind), Some(name)) => Ok((namespace, kind, name)),
             _ => Err(Failure::last(format!("`{text}` is not in the form NAMESPACE/KIND/NAME"))
-                .with_hint("use the `owners` result of `note pods`")),
+                .with_hint("use the `owners` result of `record pods`")),
         }
     };
     args::words(cx, "owners")?.iter().map(read).collect()

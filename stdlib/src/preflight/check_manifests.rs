@@ -375,7 +375,7 @@ mod tests {
         judge(Fixture::default(), apiserver, &[("lost", Value::Text(lost.into()))]).await
     }
 
-    /// Checks files in the folder of manifests with `lost=allow`.
+    /// Checks files in the folder of manifests with `overwrite_edits=allow`.
     async fn allowed(fixture: Fixture, config: &str, files: &[(&str, &str)]) -> Result<String> {
         let put = |fixture: Fixture, (name, text): &(&str, &str)| {
             fixture.file(&format!("/etc/kubernetes/manifests/{name}"), text)

@@ -1,4 +1,4 @@
-//! `note workloads`, `save workloads`, `wait workloads` and `check workloads`: save how many pods of each Deployment,
+//! `record workloads`, `save workloads`, `wait workloads` and `check workloads`: save how many pods of each Deployment,
 //! DaemonSet and StatefulSet are ready, and later compare the current numbers with them. This shows which workloads the
 //! upgrade broke, and which ones were already broken before.
 //!
@@ -33,7 +33,7 @@ use crate::node_test::cluster::workloads_before;
 use crate::validate::check_events;
 use crate::verb::*;
 
-/// Implements `note workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
+/// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
 pub(crate) struct NoteWorkloads;
 
 /// Implements `save workloads`, which runs in any case.
@@ -52,7 +52,7 @@ const CONFIRMATION: Duration = Duration::from_secs(2);
 const AS_BEFORE: &str = "workloads back at their baseline";
 
 const NO_BASELINE: &str =
-    "the baseline from `note workloads` is not on this machine, so kup expects all pods to be ready";
+    "the baseline from `record workloads` is not on this machine, so kup expects all pods to be ready";
 
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -249,7 +249,7 @@ impl Action for WaitWorkloads {
     }
 }
 
-/// Returns the baseline of `note workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
+/// Returns the baseline of `record workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
 async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
     let folder = folder_as_written(cx, "noted");
     if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
@@ -356,8 +356,9 @@ fn time(at: &str) -> Result<Timestamp> {
 
 async fn read(cx: &Context, path: &Path) -> Result<Saved> {
     find(cx, path).await?.ok_or_else(|| {
-        Failure::last(format!("{} does not exist", path.display()))
-            .with_hint("it is written by `note workloads` in this run, or by `save workloads` in another one")
+        Failure::last(format!("{} does not exist", path.display())).with_hint(
+            "it is written by `record workloads` in this run, or by `save workloads` in another one",
+        )
     })
 }
 

@@ -101,7 +101,7 @@ fn a_playbook_obeys_limits_that_it_never_declared() {
     assert_eq!(waits(&own("run --yes --window none", playbook, WINDOW).exits(0)), 0);
 
     let single = Job { shape: "1+1@v1.33.4", ..job("certs-renew") };
-    built_in("run --yes", &single, "api_harm = \"1s\"").prints("`api_harm`");
+    built_in("run --yes", &single, "api_harm = \"1s\"").prints("`max_api_downtime`");
 }
 
 #[test]
@@ -168,9 +168,9 @@ fn only_a_running_machine_must_leave_the_load_balancer_before_its_replacement() 
 fn the_rollback_window_in_a_file_applies_only_to_minor_upgrades() {
     let kup = Kup::new().with("prod.toml", "way_back = '7d'\ncanary_question = 'Go?'");
     let enter = |words: &str| kup.run(&format!("{words} --values prod.toml --sim 1+2@v1.33.4"));
-    enter("plan std/kubeadm-and-os v1.34.2").exits(2).says("`--set way_back=0s`");
+    enter("plan std/kubeadm-and-os v1.34.2").exits(2).says("`--set rollback_window=0s`");
     enter("plan std/kubeadm-and-os v1.34.2 --set way_back=0s").exits(0);
-    enter("plan v1.33.5 --way-back 7d").exits(4).says("way_back=0s");
+    enter("plan v1.33.5 --way-back 7d").exits(4).says("rollback_window=0s");
 
     enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: way_back\n"));
     kup.run(&format!("approve {} --values prod.toml", run_id(&kup))).exits(0);

@@ -55,7 +55,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           later, workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
           later, whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN
           RUN is the run ID
-          with `--set way_back=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`
+          with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`
 
         control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
@@ -74,7 +74,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           - order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
             - app1 .. app30 (30), data1 .. data6 (6): package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; node test; uncordon; wait applications
           - order: after the others, one at a time
-            - gpu1 .. gpu4 (4): package repository; install kubeadm; kubeadm upgrade node; note pods; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; wait gpus; node test; uncordon; wait pods; wait applications
+            - gpu1 .. gpu4 (4): package repository; install kubeadm; kubeadm upgrade node; record pods; drain; install kubelet, kubectl version=v1.36.8; restart kubelet; wait healthy; wait gpus; node test; uncordon; wait pods; wait applications
         5. validate
           - wait healthy cluster; check versions; wait workloads
 

@@ -150,7 +150,7 @@ fn f26_a_blocked_drain_reports_the_budget_and_uncordons_the_node() {
     let text =
         std::fs::read_to_string(crate::support::repository().join("playbooks/kubeadm-minor.kup")).unwrap();
     let kup =
-        Kup::new().with("up.kup", text.replace("  check kubeadm upgrade to=target patched=etcd_patch\n", ""));
+        Kup::new().with("up.kup", text.replace("check before upgrade to=target", "check listed addons"));
     let ran = run(&kup, "F26@w1");
     let events = ran.json();
     let of_drain: Vec<(&str, u64)> = events

@@ -117,7 +117,7 @@ fn after_the_abort_of_a_run_with_a_way_back_the_next_command_finishes_the_upgrad
     let kup = Kup::new();
     let run = "run std/kubeadm-minor --set way_back=1h --set target=v1.34.2 --sim 1+1@v1.33.4";
     kup.run(&format!("{run} --yes")).exits(3);
-    let new = "next: kup run std/kubeadm-minor --set target=v1.34.2 --set way_back=0s --sim run:";
+    let new = "next: kup run std/kubeadm-minor --set target=v1.34.2 --set rollback_window=0s --sim run:";
     let next = format!("{new}{0}\nnext: kup rollback {0}\n", run_id(&kup));
     kup.run("abort --yes --why tested").exits(0).says(&next);
     kup.run("status").exits(0).prints(&next);

@@ -314,7 +314,12 @@ impl<'p> Draft<'p> {
 
         // A task that is made of steps gets its own scope.
         let name = self.name(&step.policy, frame).unwrap_or_else(|| task.name.clone());
-        let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
+        let has_gate = step.policy.approve.is_some() || step.policy.window.is_some();
+        let inner = if task.is_inline() && matches.is_empty() && !has_gate {
+            place.clone()
+        } else {
+            self.inner(ScopeKind::Task(name), &task.name, &place)
+        };
         let gate = Gate::Scope(inner.scope);
         self.note_batch_of_call(step);
         let mut inner_frame = self.frame_of_task(step, args, *slots, frame);
@@ -503,7 +508,7 @@ impl<'p> Draft<'p> {
     pub(super) fn text(&self, task: &Task, args: &Args, here: Option<&str>) -> String {
         // Most texts fit into this space, and are not copied while they grow.
         let mut text = String::with_capacity(64);
-        text.push_str(&task.name);
+        text.push_str(task.shown(&task.name));
         for (slot, (param, value)) in (0..).zip(task.params.iter().zip(&args.known)) {
             let later = args.later.iter().find(|(at, _)| *at == slot);
             let is_here = matches!(value, Value::Node(name) if Some(name.as_str()) == here);
@@ -515,7 +520,7 @@ impl<'p> Draft<'p> {
 
             text.push(' ');
             if !param.positional {
-                text.push_str(&param.name);
+                text.push_str(task.shown(&param.name));
                 text.push('=');
             }
             match later {

@@ -57,6 +57,7 @@ use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
 use crate::inventory::Inventory;
 
+pub use self::effective_undo::with_drains_as_undos;
 pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::node_state::reads_selected_state;
 pub use self::unmatched::unmatched_attachments;
@@ -109,6 +110,7 @@ fn expand_all(
 
     let partial_sets = draft.effects.partial_sets(program);
     draft.plan.brackets.clone_from(&program.brackets);
+    draft.plan.own_names = program.own_names();
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);
     let uses_batch_setting = !draft.has_own_batch;

@@ -114,6 +114,7 @@ pub(crate) const WORKER: u32 = 11;
 pub(crate) const UPDATES: u32 = 12;
 
 /// A small set of verbs, similar to the standard library.
+#[expect(clippy::too_many_lines, reason = "a table of verbs")]
 fn verbs() -> Vec<Task> {
     let node = || ("node", Some(here()));
     let changes = Header { effect: Effect::ChangesNode, ..Header::default() };
@@ -308,6 +309,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
         id: 0,
         set_at: None,
         is_setting: false,
+        is_shipped: false,
         name: "target".into(),
         ty: Type::Version,
         default: None,

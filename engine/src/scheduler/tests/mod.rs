@@ -238,6 +238,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
             brackets: Vec::new(),
+            own_names: Vec::new(),
             spare: Vec::new(),
             triggers: Vec::new(),
             handlers: Default::default(),

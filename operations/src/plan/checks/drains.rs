@@ -228,7 +228,7 @@ pub fn order_line(order: &BetterOrder) -> String {
     let better = numbers.into_iter().filter(|(_, planned, then)| then < planned);
     let better = better.map(|(what, planned, then)| format!("{then} {what} instead of {planned}"));
     let better = better.collect::<Vec<_>>().join(", ");
-    format!("`--set early={}` gives a better node order: {better}", first.join(","))
+    format!("`--set first_workers={}` gives a better node order: {better}", first.join(","))
 }
 
 /// Groups the causes of the drains with a verdict, by their text and by what to do.

@@ -5,6 +5,7 @@
 //! here.
 
 mod bypass;
+pub(super) mod bypassed_steps;
 mod commands;
 pub mod drains;
 pub(super) mod gone;

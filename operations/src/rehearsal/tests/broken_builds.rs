@@ -82,9 +82,9 @@ static BUILDS: [Broken; 22] = [
                 "",
             ),
             ("      wait healthy\n", ""),
-            ("      return to service { undo { leave service } }\n", ""),
+            ("      return to service { undo { leave service } }", ""),
             // After a graceful stop, the static pods return too soon.
-            ("restart kubelet  #", "run command \"systemctl restart kubelet\"  #"),
+            ("      restart kubelet\n", "      run command \"systemctl restart kubelet\"\n"),
         ],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE
@@ -109,7 +109,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "forgets that the control plane is cordoned",
-        mistakes: &[("      uncordon { undo { drain } }\n", "")],
+        mistakes: &[("      uncordon\n", "")],
         finding: "left-cordoned: cp1",
         ..NONE
     },
@@ -172,7 +172,7 @@ static BUILDS: [Broken; 22] = [
                 "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
                 KUBELET,
             ),
-            ("      }\n      drain\n", "      }\n"),
+            ("      drain\n      upgrade runtime", "      upgrade runtime"),
         ],
         finding: "no-skew: kubelet v1.34 on cp1",
         ..NONE

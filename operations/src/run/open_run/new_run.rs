@@ -182,7 +182,7 @@ fn must_not_override(
     let mut cost = "";
     if has_rollback_window(saved) && plan.params.contains_key("way_back") {
         // Only the open run can restore the old version, so a new plan with a window would be blocked.
-        again.set_value("way_back", "0s");
+        again.set_value("rollback_window", "0s");
         cost = "; this gives up the rollback window";
     }
     Err(error
@@ -191,7 +191,7 @@ fn must_not_override(
         .hint(format!("then start again: `{}{key}`{cost}", again.command("run", &cx.global))))
 }
 
-/// Returns whether a run has upgraded a component with `way_back`, and can still restore it.
+/// Returns whether a run has upgraded a component with `rollback_window`, and can still restore it.
 fn has_rollback_window(saved: &RunRecord) -> bool {
     saved.plan().has_rollback_window()
         && ChangingRun::so_far(saved).is_some_and(|run| run.has_changed_versions())

@@ -1,4 +1,4 @@
-//! `check way back`: checks whether the control plane can first run the new version so that it still behaves like the old
+//! `check rollback window`: checks whether the control plane can first run the new version so that it still behaves like the old
 //! one. The run repeats this check after each pause, so it also passes while the upgrade is on its way. But it refuses to
 //! continue the upgrade of another run, because a rollback only undoes the changes of its own run.
 
@@ -10,7 +10,7 @@ use crate::kubeadm::expected_pod;
 use crate::release::{RELEASES, numbers};
 use crate::verb::*;
 
-const NO_WAY_BACK: &str = "remove `way_back` to upgrade without a rollback window";
+const NO_WAY_BACK: &str = "remove `rollback_window` to upgrade without a rollback window";
 
 /// The state of the control plane.
 struct ControlPlane {
@@ -23,7 +23,7 @@ struct ControlPlane {
     opened_by: Option<String>,
 }
 
-/// Implements `check way back`.
+/// Implements `check rollback window`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
     let to = args::version(cx, "to")?.release();
     let kube = api::client(&cx.ports)?;
@@ -124,7 +124,7 @@ fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
         let text = format!(
             "etcd on {node} is {tag}, but {to} needs at least {needed}, and etcd is not upgraded during the rollback window"
         );
-        return refuse(text, &format!("upgrade to the latest {old} patch first, without `way_back`"));
+        return refuse(text, &format!("upgrade to the latest {old} patch first, without `rollback_window`"));
     }
     Ok(format!("{to} can emulate {old} until you finish the upgrade"))
 }
@@ -147,7 +147,7 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
     let text = format!("{to} is a patch upgrade, so there is no older minor version to emulate");
     let hint = Advice::new(
         "a rollback window needs a minor upgrade; to patch without one: ",
-        Remedy::set("way_back", "0s"),
+        Remedy::set("rollback_window", "0s"),
         "",
     );
     Err(VERSION_SKEW.failure(text, hint))
@@ -158,8 +158,9 @@ fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
     let node = &server.node;
     let version = &server.version;
     let old = server.behaves_like();
-    let finish =
-        format!("to finish that upgrade instead, repeat your command for {version} without `way_back`");
+    let finish = format!(
+        "to finish that upgrade instead, repeat your command for {version} without `rollback_window`"
+    );
     let (whose, back) = match run {
         Some(run) => (
             format!("run {run} started this upgrade, and only that run can roll it back"),

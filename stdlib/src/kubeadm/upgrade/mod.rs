@@ -139,7 +139,7 @@ pub(super) async fn node_lacks(
 }
 
 /// The state of a node that has the version of the cluster, and only lacks flags.
-pub(super) const NOT_SMOOTH: &str = "without the `smooth` flags";
+pub(super) const NOT_SMOOTH: &str = "without the `graceful_shutdown` flags";
 
 /// Does the same for all that the API shows.
 async fn pods_lack(
@@ -197,7 +197,7 @@ async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bo
 }
 
 /// Puts the minor version that the new components emulate into the ClusterConfiguration. Without `emulate=true`, it removes
-/// this version, so that no later upgrade keeps it. Also adds the flags of `smooth=true`, and the phases that kubeadm must
+/// this version, so that no later upgrade keeps it. Also adds the flags of `graceful_shutdown=true`, and the phases that kubeadm must
 /// skip on this node.
 pub(crate) async fn prepare(
     cx: &Context,

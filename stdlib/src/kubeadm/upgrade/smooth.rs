@@ -1,4 +1,4 @@
-//! The flags with which an API server stops gracefully. `smooth=true` adds them to the ClusterConfiguration, where they stay.
+//! The flags with which an API server stops gracefully. `graceful_shutdown=true` adds them to the ClusterConfiguration, where they stay.
 //! A value that the user has set always wins.
 //!
 //! `--shutdown-send-retry-after` is not among them, because it answers 429 on open connections.
@@ -27,7 +27,7 @@ fn unset(cx: &Context, cluster: &Json) -> Vec<&'static str> {
     NAMES.into_iter().filter(|name| !given.contains_key(*name)).collect()
 }
 
-/// Returns the names of the flags that `smooth=true` adds: those that no patch of any node sets either.
+/// Returns the names of the flags that `graceful_shutdown=true` adds: those that no patch of any node sets either.
 async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&'static str>> {
     let mut names = unset(cx, cluster);
     for node in facts::control_planes(cx) {
@@ -38,10 +38,10 @@ async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&
         names.retain(|name| !patches.sets_flag(SERVER, name));
         if let Some(file) = patches.file_with_index(SERVER).filter(|_| !names.is_empty()) {
             let text = format!(
-                "{file} on {} patches a flag by index, and `smooth` would shift that index",
+                "{file} on {} patches a flag by index, and `graceful_shutdown` would shift that index",
                 node.name
             );
-            let hint = "make the patch append its flag (`/command/-`), or remove `smooth=true`";
+            let hint = "make the patch append its flag (`/command/-`), or remove `graceful_shutdown=true`";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
     }
@@ -59,14 +59,14 @@ pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Res
         let names = to_add(cx, options, cluster).await?;
         let flags: Vec<String> = names.iter().map(|name| format!("--{name}")).collect();
         let text = format!(
-            "`smooth` permanently adds {} to the API servers. The delay helps only if your load \
+            "`graceful_shutdown` permanently adds {} to the API servers. The delay helps only if your load \
              balancer checks /readyz, not /healthz as in the kubeadm examples",
             flags.join(", ")
         );
         return Ok((!names.is_empty()).then_some(text));
     }
 
-    let offer = "with `--set smooth=true`, a load balancer that checks /readyz can fail over before an API \
+    let offer = "with `--set graceful_shutdown=true`, a load balancer that checks /readyz can fail over before an API \
         server restarts. This permanently adds two flags, and each shutdown takes 7 seconds longer (`kup \
         doc how-it-works`)";
     Ok((!unset(cx, cluster).is_empty()).then(|| offer.to_string()))
@@ -115,7 +115,7 @@ impl ServerChange {
     }
 }
 
-/// Returns whether the cluster or a node still lacks a flag that `smooth=true` adds.
+/// Returns whether the cluster or a node still lacks a flag that `graceful_shutdown=true` adds.
 pub(crate) async fn is_missing(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
     Ok(!to_add(cx, options, cluster).await?.is_empty()
         || !ServerChange::of(host, options, cluster).await?.has_flags())

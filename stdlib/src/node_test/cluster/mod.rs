@@ -10,7 +10,7 @@
 //! ```
 //!
 //! Checkpoints do not replace two older checks. `check webhooks` covers roles that cannot create pods,
-//! playbooks without a drain, and requests other than pod creation. `note workloads` covers older journals,
+//! playbooks without a drain, and requests other than pod creation. `record workloads` covers older journals,
 //! `turn_off=checkpoints`, and workloads that are newer than the baseline.
 
 mod all_nodes;
