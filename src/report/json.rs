@@ -332,7 +332,7 @@ impl From<&Timetable> for EstimateLine {
 fn blocker(step: &Step, failure: &Failure) -> Blocker {
     Blocker {
         step: step.key.clone(),
-        text: step.text.clone(),
+        text: step.stored_text(),
         message: failure.message.clone(),
         hint: failure.hint.to_string(),
         remedies: failure.hint.remedies().to_vec(),
@@ -378,7 +378,7 @@ fn step_line(plan: &Plan, id: StepId) -> StepLine {
     StepLine {
         step: step.key.clone(),
         action: step.action.clone(),
-        text: step.text.clone(),
+        text: step.stored_text(),
         node: step.node.clone(),
         effect: step.effect,
         work: work.to_string(),

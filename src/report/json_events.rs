@@ -91,7 +91,7 @@ impl Object {
                 let step = plan.step(StepId(index));
                 self.put("step", json!(step.key));
                 self.put("action", json!(step.action));
-                self.put("text", json!(step.text));
+                self.put("text", json!(step.stored_text()));
                 self.put("node", json!(step.node));
             }
             "scope" => {

@@ -26,15 +26,9 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
 /// Returns a plan whose texts have the stored names of verbs, arguments and settings.
 fn with_stored_names(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
-    for (current, stored) in ALIASES {
-        plan.own_names.push(stored.to_string());
-        for step in &mut plan.steps {
-            if step.action == stored && step.text.starts_with(current) {
-                step.text.replace_range(..current.len(), stored);
-            } else if step.args.keys().any(|name| name == stored) {
-                step.text = step.text.replace(&format!(" {current}="), &format!(" {stored}="));
-            }
-        }
+    plan.own_names = Vec::from(ALIASES.map(|(_, stored)| stored.to_string()));
+    for step in &mut plan.steps {
+        step.text = step.stored_text();
     }
     plan
 }

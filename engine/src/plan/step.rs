@@ -136,6 +136,19 @@ impl Step {
         if self.node.is_some() { None } else { Name::Kubelet.subject_in(&self.ensures) }
     }
 
+    /// Returns the text for programs, which has the stored names of the verb and its arguments.
+    pub fn stored_text(&self) -> String {
+        let mut text = self.text.clone();
+        for (current, stored) in dsl::aliases::ALIASES {
+            if self.action == stored && text.starts_with(current) {
+                text.replace_range(..current.len(), stored);
+            } else if self.args.keys().any(|name| name == stored) {
+                text = text.replace(&format!(" {current}="), &format!(" {stored}="));
+            }
+        }
+        text
+    }
+
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.

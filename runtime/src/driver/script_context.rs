@@ -45,7 +45,7 @@ impl ScriptContext<'_> {
         let of_step = step.map(|step| {
             record([
                 ("key", text(&step.key)),
-                ("text", text(&crate::credentials::mask(&step.text))),
+                ("text", text(&crate::credentials::mask(&step.stored_text()))),
                 ("verb", text(&step.action)),
             ])
         });

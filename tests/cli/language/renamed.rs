@@ -15,6 +15,9 @@ fn both_names_of_a_setting_give_the_same_plan_from_every_source() {
     assert_eq!(old["params"]["way_back"], "1h");
     assert!(old["hash"].is_string(), "{old}");
 
+    let texts = plan(&kup, "--set graceful_shutdown=true")["steps"].to_string();
+    assert!(texts.contains(" smooth=true") && texts.contains("note workloads into="), "{texts}");
+
     for options in [
         "--set rollback_window=1h",
         "--way-back 1h",
