@@ -74,7 +74,9 @@ impl Patches {
     ) -> Result<Choice, String> {
         let newest_known = self.of(minor).next_back().map(|(version, _)| version);
         let among = if newest_known == offered.last() { "" } else { " that the nodes can install" };
-        let mut choice = self.choose(minor, offered.iter(), age, today, among)?;
+        // A table that reaches into the future is complete. Users pin their patches with such a table.
+        let is_usable = |version: &&Version| self.known_until <= today || self.released.contains_key(version);
+        let mut choice = self.choose(minor, offered.iter().filter(is_usable), age, today, among)?;
         if Some(&choice.version) > newest_known {
             let until = self.known_until;
             choice.reason +=
@@ -239,6 +241,8 @@ mod tests {
             ("v1.33.3 v1.33.4", "2027-01-03", "v1.33.4", false),
             ("v1.36.7 v1.36.8", "2026-12-09", "v1.36.7", false),
             ("v1.37.4", "2028-01-03", "v1.37.4", false),
+            // On this day, the table reaches into the future.
+            ("v1.34.3 v1.34.99", "2026-12-09", "v1.34.3", false),
             ("v1.37.4 v1.37.99", "2028-01-03", "v1.37.99", true),
             ("v1.99.0 v1.99.1", "2028-01-03", "v1.99.1", true),
         ] {
