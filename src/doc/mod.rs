@@ -226,7 +226,7 @@ impl Playbook {
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: true,
-            default: p.default.as_ref().map(|d| default(d, &checked.sources)),
+            default: program.and_then(|program| default_of(p, program)).map(|d| default(d, &checked.sources)),
             doc: p.doc.clone(),
         };
         let mut params: Vec<&program::Param> = program.iter().flat_map(|program| &program.params).collect();
@@ -274,6 +274,17 @@ fn head(text: &str) -> String {
 fn value_of<'e>(expr: &'e program::Expr, settings: &'e [program::Param]) -> &'e program::Expr {
     let program::ExprKind::Param(id) = expr.kind else { return expr };
     settings[id as usize].default.as_ref().map_or(expr, |default| value_of(default, settings))
+}
+
+/// Returns the default of a parameter. If a playbook's own parameter falls back to a setting, this is the setting's default.
+fn default_of<'p>(param: &'p program::Param, program: &'p program::Program) -> Option<&'p program::Expr> {
+    let default = param.default.as_ref()?;
+    match default.kind {
+        program::ExprKind::Param(id) if !param.is_setting && program.param(id).is_setting => {
+            program.param(id).default.as_ref()
+        }
+        _ => Some(default),
+    }
 }
 
 /// Formats a default value as written. An optional parameter without a default has `none`.
