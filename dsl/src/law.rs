@@ -94,8 +94,8 @@ impl Law {
                  service until it is uncordoned or deleted"
             }
             Law::UndoOrSaySo => {
-                "with `on failure { rollback }`, every step has an undo or a reason for not needing one \
-                 (warning only)"
+                "with `on failure { rollback }`, every step except the control plane upgrade has an undo \
+                 or a reason for not needing one (warning only)"
             }
             Law::NeedsFirst => "everything a task `needs` is ensured before it starts",
         }

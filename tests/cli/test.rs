@@ -77,7 +77,8 @@ fn every_shipped_module_has_a_test() {
     for (module, _) in operations::library::modules() {
         let tasks = dsl::check_module(module, &Repository(""), stdlib::PRELUDE).tasks;
         let is_tested = tasks.iter().any(|task| expected.contains(&task.name));
-        assert!(is_tested || tasks.is_empty(), "{module} has no test");
+        // An `expect` cannot name an inline task, so the tests of std/kubeadm-minor name its steps.
+        assert!(is_tested || tasks.iter().all(|task| task.is_inline()), "{module} has no test");
     }
 }
 

@@ -134,6 +134,8 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("", "patch etcd | upgrade control planes: swapped", UNPATCHED),
     ("", "patch etcd | upgrade static pods: swapped", UNPATCHED),
     ("", "patch etcd | upgrade with way back: swapped", UNPATCHED),
+    ("", "without install listed etcd patches", UNPATCHED),
+    ("", "install listed etcd patches | upgrade control plane variant: swapped", UNPATCHED),
     // Configuration and certificates.
     ("certs-renew", "without certs renew", "the laws are not about certificates"),
     ("kubeadm-config", "without write static pods", "the old configuration still works"),

@@ -207,7 +207,10 @@ fn wrong_scripts(plan: &Plan, events: &[Event]) -> Vec<String> {
         let lane = || plan.ids().filter(|other| plan.step(*other).scope == step.scope);
         let last_undo = lane().filter(|other| plan.needs_replay(*other)).filter_map(undone).min();
         // The rollback reports a wait that may look for a service which it removes.
-        let is_doubtful = lane().any(|other| plan.step(other).kind == dsl::program::Kind::Setup);
+        let is_in_lane =
+            |other: &&engine::plan::Step| plan.around(other.scope).any(|scope| scope == step.scope);
+        let is_doubtful =
+            plan.steps.iter().filter(is_in_lane).any(|other| other.kind == dsl::program::Kind::Setup);
         if repeated < last_undo && !is_doubtful {
             wrong.push(format!("{} was not repeated", step.key));
         }

@@ -58,7 +58,8 @@ fn kubeadm_minor_has_the_steps_of_the_task() {
         ("skip_phases", "[addon/kube-proxy]"),
         ("ignore_preflight_errors", "[Swap]"),
     ];
-    has_the_steps_of_the_task(&plan_with("kubeadm-minor", &given), &[]);
+    // The task also writes out the drain that a rollback adds to a plain `uncordon`.
+    has_the_steps_of_the_task(&plan::with_drains_as_undos(&plan_with("kubeadm-minor", &given)), &[]);
 }
 
 #[test]

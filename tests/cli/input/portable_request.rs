@@ -92,7 +92,7 @@ fn an_option_overrides_the_target_in_a_values_file() {
 #[test]
 fn an_unknown_setting_suggests_related_ones() {
     for (name, related) in
-        [("timeout", "drain_timeout"), ("grace_period", "grace"), ("rollback_window", "way_back")]
+        [("timeout", "drain_timeout"), ("grace_period", "grace"), ("downtime", "max_downtime")]
     {
         let said =
             Kup::new().run(&format!("plan v1.37.4 {SIM} --set {name}=1m")).exits(2).says(related).stderr;

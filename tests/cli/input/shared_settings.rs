@@ -172,7 +172,7 @@ fn the_rollback_window_in_a_file_applies_only_to_minor_upgrades() {
     enter("plan std/kubeadm-and-os v1.34.2 --set way_back=0s").exits(0);
     enter("plan v1.33.5 --way-back 7d").exits(4).says("rollback_window=0s");
 
-    enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: way_back\n"));
+    enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: rollback_window\n"));
     kup.run(&format!("approve {} --values prod.toml", run_id(&kup))).exits(0);
 }
 

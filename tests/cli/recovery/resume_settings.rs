@@ -142,7 +142,7 @@ fn each_setting_that_a_message_or_a_guide_offers_for_a_pause_is_taken() {
     let kup = Kup::new();
     kup.run(&format!("{UPGRADE} --sim 3+3@v1.36.8 --fault F23@cp2")).exits(3);
     let offered = [
-        "api_harm=5m",
+        "max_api_downtime=5m",
         "balancer_wait=1m",
         "drain_timeout=1h",
         "emptydir=delete",
