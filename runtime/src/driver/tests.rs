@@ -126,6 +126,7 @@ impl Action for Scripted {
 }
 
 /// Creates a plan with these steps, in sequence or in parallel.
+#[expect(clippy::too_many_lines, reason = "it has each field of a plan")]
 fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let mut graph = StableDiGraph::new();
     let open = graph.add_node(Vertex::Open(ScopeId(0)));

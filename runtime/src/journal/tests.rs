@@ -19,6 +19,7 @@ use proptest::prelude::*;
 use super::*;
 
 /// Returns a plan with the steps `cordon` and `drain` in one lane of `workers`.
+#[expect(clippy::too_many_lines, reason = "it has each field of a plan")]
 pub(crate) fn plan() -> Plan {
     let mut graph = StableDiGraph::new();
     let open = graph.add_node(Vertex::Open(ScopeId(0)));
@@ -207,6 +208,7 @@ fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
     assert_eq!(folder.read(&stored).unwrap().times, [50_000, 90_010, 90_020]);
 }
 
+#[expect(clippy::too_many_lines, reason = "a table of events")]
 fn events() -> Vec<(u64, Event)> {
     let cordon = StepId(0);
     let drain = StepId(1);
