@@ -209,7 +209,7 @@ impl Judge<'_> {
             let step = self.plan.step(id);
             let Undo::OneWay(why) = &step.undo else { continue };
             // An attached step must not close the way back of the playbook without a word.
-            // Nobody can add an undo to the upgrade of a control plane, and the plan shows this point of no return.
+            // A control plane upgrade cannot have an undo, and the plan shows this point of no return.
             let upgrades_server =
                 Name::Applied.is_in(&step.ensures) || service::upgraded_server(step).is_some();
             let counts = (rolls_back && !upgrades_server) || self.plan.is_attached(id);
