@@ -182,7 +182,7 @@ impl Step {
     }
 }
 
-/// What a Rhai script does besides waiting or stopping the run.
+/// The effects of a Rhai script, besides waiting or stopping the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScriptGate {

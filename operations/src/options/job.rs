@@ -1,4 +1,4 @@
-//! What a command asks for, as the argument parser reads it once for all commands. [`RunOptions`] is the stored form.
+//! The request of a command, which is parsed once for all commands. [`RunOptions`] is the stored form.
 
 use std::path::Path;
 

@@ -55,7 +55,7 @@ pub struct RunOptions {
     pub no_cluster: bool,
     /// Whether each approval gets a code.
     pub approval_codes: bool,
-    /// What the user has written, if kup has chosen the playbook for a version.
+    /// The original arguments, if kup has chosen the playbook for a version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeForm>,
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::options::run::{RunOptions, sets, split_setting};
 use crate::shell_word;
 
-/// What a user has written instead of a playbook.
+/// The version and the options that a command has instead of a playbook.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UpgradeForm {
     /// The version as it was written, such as `v1.37`.
