@@ -132,8 +132,8 @@ fn dense_files(folders: &[&str]) -> Vec<(String, String)> {
 
 #[test]
 fn the_engine_knows_no_argument_by_name() {
-    // These get each name from a header or from another step.
-    let generic = ["roles.rs", "new_settings.rs", "node_settings.rs", "undo.rs", "calls.rs"];
+    // These get each name from a header, another step or the alias table.
+    let generic = ["roles.rs", "new_settings.rs", "node_settings.rs", "undo.rs", "calls.rs", "plan/step.rs"];
     let names: BTreeSet<String> =
         native_verbs().into_iter().flat_map(|verb| verb.params).map(|param| param.name).collect();
 

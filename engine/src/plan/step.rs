@@ -142,7 +142,7 @@ impl Step {
         for (current, stored) in dsl::aliases::ALIASES {
             if self.action == stored && text.starts_with(current) {
                 text.replace_range(..current.len(), stored);
-            } else if self.args.keys().any(|name| name == stored) {
+            } else if self.args.contains_key(stored) {
                 text = text.replace(&format!(" {current}="), &format!(" {stored}="));
             }
         }
