@@ -173,7 +173,9 @@ pub(crate) fn root_cause(failure: &Failure) -> String {
 fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &FailedAttempt) -> &'static str {
     let what = scheduler.plan().step(step);
     let node = scheduler.plan().subject(step);
-    let is_rolled_back = node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
+    // While the run can continue, its rolled-back nodes have their own line.
+    let is_rolled_back = !scheduler.state().can_go_forward()
+        && node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
 
     match (failed.attempt, scheduler.state().step(step).state) {
         (Attempt::LastUndo, _) if what.is_wait() => "failed during rollback",

@@ -148,7 +148,10 @@ fn the_rest_of_the_batch_finishes_before_the_handler_rolls_back_a_worker() {
     let kup = Kup::new().with("p.kup", text);
     let paused = kup.run("run p.kup --sim 1+4@v1.36.8 --yes").exits(3);
     let shown = format!("{}{}", paused.stdout, paused.stderr);
-    assert!(shown.contains("kup rolled back only w1") && shown.contains("w2 done uncordon"), "{shown}");
+    assert!(
+        shown.contains("rolled back, will be redone: w1\n") && shown.contains("w2 done uncordon"),
+        "{shown}"
+    );
     assert!(!shown.contains("cordoned by this run"), "{shown}");
 }
 

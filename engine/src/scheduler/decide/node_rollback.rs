@@ -202,20 +202,10 @@ impl Scheduler {
             })
     }
 
-    fn incomplete_worker(&self) -> Option<&str> {
+    /// Returns a worker whose automatic rollback has not succeeded.
+    pub(super) fn incomplete_worker(&self) -> Option<&str> {
         let rolled_back = self.rolled_back_nodes();
         self.run.handled_workers.iter().map(String::as_str).find(|node| !rolled_back.contains(node))
-    }
-
-    /// Describes what `on failure` has undone past the point of no return.
-    pub(super) fn result_of_worker_rollbacks(&self) -> String {
-        if let Some(node) = self.incomplete_worker() {
-            return format!("the rollback of {node} is incomplete");
-        }
-        match self.rolled_back_nodes().as_slice() {
-            [] => "nothing was undone".to_string(),
-            nodes => format!("kup rolled back only {}", nodes.join(", ")),
-        }
     }
 
     /// Lets the running steps finish, also those of an earlier process.

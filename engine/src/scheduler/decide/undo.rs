@@ -58,8 +58,10 @@ impl Scheduler {
     pub(super) fn start_rollback(&mut self, by: String, why: String) {
         if let Some((id, why)) = self.point_of_no_return() {
             let key = &self.plan.step(id).key;
-            let reason =
-                format!("cannot roll back past `{key}`: {why}; {}", self.result_of_worker_rollbacks());
+            let mut reason = format!("cannot roll back past `{key}`: {why}");
+            if let Some(node) = self.incomplete_worker() {
+                reason += &format!("; the rollback of {node} is incomplete");
+            }
             return self.pause(reason);
         }
 

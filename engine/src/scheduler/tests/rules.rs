@@ -474,7 +474,7 @@ fn past_a_one_way_step_a_rollback_pauses_instead() {
     driver.fail("b", Failure::last("broken"));
     driver.back("b");
     assert_eq!(driver.last(), &finished(Outcome::Paused));
-    assert_eq!(driver.paused(), "cannot roll back past `a`: no way down; nothing was undone");
+    assert_eq!(driver.paused(), "cannot roll back past `a`: no way down");
 }
 
 #[test]
