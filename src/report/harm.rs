@@ -232,13 +232,12 @@ impl WorkloadLine {
         let lowest =
             format!("dropped to {} of {} ready for {}{cause}", self.lowest, self.before, took(self.lasted));
 
-        match self.now {
-            None => lowest,
-            Some(_) if self.still && !self.is_repeated => format!("still degraded: {lowest}"),
-            Some(Missing { ready, before, lasted }) => {
-                format!("still degraded: {ready} of {before} ready for {}; {lowest}", took(lasted))
-            }
+        let Some(Missing { ready, before, lasted }) = self.now else { return lowest };
+        let state = if ready == 0 { "down" } else { "degraded" };
+        if self.still && !self.is_repeated {
+            return format!("still {state}: {lowest}");
         }
+        format!("still {state}: {ready} of {before} ready for {}; {lowest}", took(lasted))
     }
 }
 
@@ -315,22 +314,19 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
     let unrelated = harm.unrelated();
     let mut sentences = Vec::new();
 
-    let mut lacking = Vec::new();
+    let (mut down, mut degraded) = (Vec::new(), Vec::new());
     for (name, _) in &lowest {
-        if let Some(Missing { ready, before, .. }) = harm.missing(name) {
-            lacking.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
+        match harm.missing(name) {
+            Some(Missing { ready: 0, .. }) => down.push(without_kind(name)),
+            Some(Missing { ready, before, .. }) => {
+                degraded.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
+            }
+            None => {}
         }
     }
-    if !lacking.is_empty() {
-        let state = match past {
-            Some(when) if lacking.len() == 1 => format!("was degraded {when}"),
-            Some(when) => format!("were degraded {when}"),
-            None if lacking.len() == 1 => "is degraded".to_string(),
-            None => "are degraded".to_string(),
-        };
-        let text = format!("{} {state}: {}.", count(lacking.len(), "workload"), first_of(&lacking));
-        sentences.push(format!("{YELLOW}{text}{RESET}"));
-    }
+    sentences.extend(shortage_sentence(&down, "down", past));
+    sentences.extend(shortage_sentence(&degraded, "degraded", past));
+    let has_recovered = down.is_empty() && degraded.is_empty();
 
     let crashes = harm.crashes();
     if !crashes.is_empty() {
@@ -356,7 +352,7 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         let earlier = if is_over { "" } else { "Earlier, " };
         let all = format!("{earlier}{}", count(stopped.len(), "workload"));
         sentences.push(format!("{all} {which} for {} ({}).", took(longest.lasted), without_kind(name)));
-    } else if is_over && sight.measured > 0 && lacking.is_empty() && run.regressions.is_empty() {
+    } else if is_over && sight.measured > 0 && has_recovered && run.regressions.is_empty() {
         let text =
             if unrelated.is_empty() { "No workload went down." } else { "The run took no workload down." };
         sentences.push(text.to_string());
@@ -373,6 +369,18 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>
         sentences.push(format!("Not counted as regressions: {}.", first_of(&Vec::from_iter(all))));
     }
     sentences
+}
+
+/// Names the workloads that are still in this state, or were in it when the measurements ended.
+fn shortage_sentence(workloads: &[String], state: &str, past: Option<&str>) -> Option<String> {
+    let state = match (workloads.len(), past) {
+        (0, _) => return None,
+        (1, None) => format!("is {state}"),
+        (_, None) => format!("are {state}"),
+        (1, Some(when)) => format!("was {state} {when}"),
+        (_, Some(when)) => format!("were {state} {when}"),
+    };
+    Some(format!("{YELLOW}{} {state}: {}.{RESET}", count(workloads.len(), "workload"), first_of(workloads)))
 }
 
 /// Says what [`harm_lines`] does not show about the health of the cluster.

@@ -6,7 +6,7 @@ use crate::support::terminal::Terminal;
 #[test]
 fn the_status_of_a_paused_run_dates_its_outage() {
     let kup = Kup::new();
-    kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F23@w1 --yes").exits(3).says(" degraded: ");
+    kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F23@w1 --yes").exits(3).says("still down: ");
     kup.run("status").prints("last measured when the run stopped");
 
     let until =
@@ -18,7 +18,7 @@ fn the_status_of_a_paused_run_dates_its_outage() {
 
     let Some(terminal) = Terminal::open(&kup, (120, 40), "kup status") else { return };
     let screen = terminal.shows("exit 0");
-    assert!(screen.contains("degraded when the run stopped: "), "{screen}");
+    assert!(screen.contains("down when the run stopped: "), "{screen}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -204,6 +204,24 @@ fn verbose_shows_each_step_and_the_details_of_the_result() {
 }
 
 #[test]
+fn the_last_screen_says_once_what_a_failure_handler_has_undone() {
+    let kup = Kup::new().with("p.kup", "playbook std/kubeadm-minor\non failure { rollback }\n");
+    let last_screen = |sim: &str| {
+        let terminal = Terminal::open(&kup, (200, 60), &format!("kup run p.kup v1.37.3 --sim {sim} --yes"))?;
+        let screen = terminal.shows("exit 3");
+        Some(screen.rsplit_once('✗').expect(&screen).1.to_string())
+    };
+
+    let Some(worker) = last_screen("1+2@v1.36.8 --fault F23@w1") else { return };
+    assert_eq!(worker.matches("rolled back").count(), 1, "{worker}");
+    assert!(worker.contains("rolled back, will be redone: w1"), "{worker}");
+
+    let Some(single) = last_screen("1+0@v1.36.8 --fault F23@cp1") else { return };
+    assert!(single.contains("kup undid `install kubelet") && !single.contains("was undone"), "{single}");
+    assert!(single.contains("workloads are down: ") && !single.contains("(0 of "), "{single}");
+}
+
+#[test]
 fn a_log_reports_each_outage_once() {
     let ran = Kup::new().run(&SMALL[4..]).exits(0).says("\nharm:\n  API ");
     assert_eq!(ran.stderr.matches("longest outage").count(), 1, "{}", ran.stderr);
