@@ -69,7 +69,7 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
     for line in Pools::of(saved).lines() {
         console.result(&line);
     }
-    let mut harm = harm_lines(saved.plan(), saved.summary());
+    let mut harm = harm_lines(saved.scheduler().plan(), saved.summary());
     if !harm.is_empty() {
         harm.extend(run.last_measured().map(|when| format!("  last measured {when}")));
         console.wrapped(&(console.style.relabel(&harm.join("\n")) + "\n"));

@@ -167,7 +167,7 @@ pub(crate) fn status_line(
     let header = &run.saved.recorded.header;
     let (steps, stages) = progress(run);
     let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
-    let mut harm = HarmLine::of(saved.plan(), saved.summary(), usize::MAX);
+    let mut harm = HarmLine::of(saved.scheduler().plan(), saved.summary(), usize::MAX);
     if let Some(harm) = &mut harm
         && run.last_measured().is_some()
     {

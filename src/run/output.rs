@@ -221,7 +221,7 @@ impl RunOutput {
         if only_checks(saved.plan()) && console.style != Style::Human {
             say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }
-        for line in harm_lines(saved.plan(), summary) {
+        for line in harm_lines(saved.scheduler().plan(), summary) {
             say(&console.style.relabel(&line));
         }
         say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));

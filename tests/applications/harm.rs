@@ -73,6 +73,15 @@ fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
 }
 
 #[test]
+fn the_status_shows_the_budget_that_a_resume_has_raised() {
+    let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
+    kup.run(&format!("{REBOOT_ALL} --set max_api_downtime=5s")).exits(3).says("downtime budget 5s");
+    kup.run("resume --set max_api_downtime=1h --yes").exits(0).says("downtime budget 1h");
+    kup.run("status").prints("downtime budget 1h");
+    assert_eq!(harm(&kup)["addresses"][0]["budget"], 3_600_000);
+}
+
+#[test]
 fn an_address_that_kup_cannot_see_is_not_measured() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(&format!("{REBOOT_ALL} --set url=https://shop.example/")).exits(0);

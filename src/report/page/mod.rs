@@ -58,7 +58,7 @@ pub(crate) fn page(
     }
 
     // Then the record of the run.
-    harm::totals(&mut out, plan, history);
+    harm::totals(&mut out, saved.scheduler().plan(), history);
     facts(&mut out, snapshot, history);
     differences(&mut out, history);
     timeline(&mut out, plan, history);
