@@ -26,8 +26,7 @@ impl PlanView<'_> {
         if self.is_plain {
             warnings.retain(|warning| !has_own_line(warning));
         }
-        let mut section =
-            Section::new("Checks", "verdict", self.counted_verdict(warnings.len(), notes.len()));
+        let mut section = Section::new("Checks", self.counted_verdict(warnings.len(), notes.len()));
 
         // The findings that block the run follow the plan.
         let blockers: IndexSet<String> =

@@ -1,4 +1,4 @@
-//! The sections of a plan. A terminal has their labels in a column. A pipe gets each label with a colon, for scripts.
+//! The sections of a plan. A terminal has their labels in a column. A pipe gets them in lowercase, with a colon.
 
 use operations::one_line;
 
@@ -8,12 +8,13 @@ use crate::style::{BOLD, RESET};
 /// The width of the column with the labels.
 pub(super) const LABEL_WIDTH: usize = 10;
 
+/// The labels that released versions gave these sections in a pipe. Scripts match them, so they follow the heading.
+const RELEASED_LABELS: [(&str, &str); 2] = [("Checks", "verdict"), ("Rollback", "way back")];
+
 /// One section.
 #[derive(Default)]
 pub(super) struct Section {
     pub(super) label: &'static str,
-    /// The label in a pipe. Without one, the lines are not indented.
-    pub(super) plain_label: &'static str,
     /// The text after the label. It can be empty.
     pub(super) head: String,
     pub(super) lines: Vec<Line>,
@@ -54,8 +55,8 @@ impl Line {
 
 impl Section {
     /// Creates a section without lines.
-    pub(super) fn new(label: &'static str, plain_label: &'static str, head: impl Into<String>) -> Section {
-        Section { label, plain_label, head: head.into(), lines: Vec::new() }
+    pub(super) fn new(label: &'static str, head: impl Into<String>) -> Section {
+        Section { label, head: head.into(), lines: Vec::new() }
     }
 
     /// Returns its text. It is empty if the section has nothing to say.
@@ -73,11 +74,14 @@ impl Section {
                 head => layout.wrap(&label, head),
             });
             LABEL_WIDTH
-        } else if self.plain_label.is_empty() {
-            0
         } else {
-            rows.push(format!("{BOLD}{}{RESET}: {}", self.plain_label, self.head).trim_end().to_string());
-            2
+            let mut row = format!("{BOLD}{}{RESET}:", self.label.to_lowercase());
+            if let Some((_, released)) = RELEASED_LABELS.iter().find(|(label, _)| *label == self.label) {
+                row += &format!("\n{released}:");
+            }
+            rows.push(format!("{row} {}", self.head).trim_end().to_string());
+            // The steps bring their own indentation.
+            if self.label == "Steps" { 0 } else { 2 }
         };
         rows.extend(lines.map(|line| line.rows(layout, &" ".repeat(indent))));
         rows.join("\n")

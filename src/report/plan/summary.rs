@@ -85,11 +85,6 @@ impl PlanView<'_> {
             }
             rows.push(format!("plan: {title}"));
             rows.extend(self.status().map(one_line));
-            let given = [plan::params(&planned.plan)]
-                .into_iter()
-                .chain(self.choices())
-                .filter(|text| !text.is_empty());
-            rows.extend(given.map(|text| format!("  {}", one_line(&text))));
             return rows.join("\n");
         }
 
@@ -126,10 +121,10 @@ impl PlanView<'_> {
         with_names(self.layout, taken, text, names, rows)
     }
 
-    /// Returns the values that the user has given, and the other choices. In a pipe, the heading has them.
+    /// Returns the values that the user has given, and the other choices.
     fn settings(&self, depth: Depth) -> Section {
         let plan = &self.planned.plan;
-        let mut section = Section::new("Settings", "", "");
+        let mut section = Section::new("Settings", "");
         let mut values = Vec::new();
         for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
             if name != "target" || self.upgrade().is_none() {
@@ -142,14 +137,16 @@ impl PlanView<'_> {
             values = Vec::from_iter(Some(plan::params(plan)).filter(|text| !text.is_empty()));
         }
 
-        for names in [values, self.choices()].iter().filter(|names| !names.is_empty() && !self.is_plain) {
-            section.lines.push(Line::of(&names.join(", ")));
+        // A pipe gets each choice on its own line, because its label is for scripts.
+        let choices = if self.is_plain { self.choices() } else { vec![self.choices().join(", ")] };
+        for text in [values.join(", ")].iter().chain(&choices).filter(|text| !text.is_empty()) {
+            section.lines.push(Line::of(text));
         }
         section
     }
 
     fn impact_section(&self, depth: Depth) -> Section {
-        let mut section = Section::new("Impact", "impact", "");
+        let mut section = Section::new("Impact", "");
         let mut said = IndexSet::new();
         for Headline { text, names, is_harm } in impact::headlines(self.planned) {
             let is_first = section.lines.is_empty();
@@ -190,7 +187,7 @@ impl PlanView<'_> {
             return Section::default();
         }
 
-        let mut section = Section::new("Extras", "extras", format!("kup {}", one_line(&steps.join(", "))));
+        let mut section = Section::new("Extras", format!("kup {}", one_line(&steps.join(", "))));
         if depth >= Depth::Details {
             let text = "these steps are not part of the upstream procedure; see `kup doc how-it-works`";
             section.lines.push(Line::of(text));
@@ -200,7 +197,7 @@ impl PlanView<'_> {
 
     fn duration(&self, depth: Depth) -> Section {
         let Some(times) = &self.planned.times else { return Section::default() };
-        let mut section = Section::new("Duration", "duration", times.with_range());
+        let mut section = Section::new("Duration", times.with_range());
         let mut lines = Vec::new();
 
         if depth >= Depth::Details {
@@ -246,7 +243,7 @@ impl PlanView<'_> {
         if !first.loses.is_empty() {
             head += &format!("; {}", first.loses);
         }
-        let mut section = Section::new("Rollback", "way back", one_line(&head));
+        let mut section = Section::new("Rollback", one_line(&head));
         section.lines = self.rollback_lines(depth);
 
         if depth < Depth::Details {
@@ -291,7 +288,7 @@ impl PlanView<'_> {
 
     /// Returns the nodes that change, and the steps of each phase.
     fn procedure_section(&self) -> Section {
-        let mut section = Section::new("Steps", "", "");
+        let mut section = Section::new("Steps", "");
         for (kind, nodes) in node_kinds::all(self.planned) {
             section.lines.push(Line::Text(format!("{BOLD}{kind}{RESET}: "), one_line(&nodes)));
         }

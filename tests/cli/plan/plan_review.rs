@@ -18,7 +18,6 @@ fn the_details_for_43_nodes_fit_on_one_page() {
         cluster: prod.toml (simulated), 43 nodes
         versions: control plane v1.35.12, 40 workers v1.35.12
         plan: Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.36.8 (--set)  soak=10m (--set)
 
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 8m
@@ -26,6 +25,10 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           the canary will be nearly empty (move pods back: `--set canary_pods=true`)
           workers may overlap while stateless pods start (disable: `turn_off=overlap`)
 
+        settings:
+          target=v1.36.8 (--set)  soak=10m (--set)
+
+        checks:
         verdict: ready with warnings
           - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last Kubernetes version that guarantees support for containerd 1.x
             to do: add `--set container_runtime=auto`, which upgrades it during the same drain
@@ -50,6 +53,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           46m of work (26m of it waiting for pods), 10m of soak time
           stages: control_plane about 8m; workers about 47m
 
+        rollback:
         way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
           until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback
           later, workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
@@ -57,6 +61,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           RUN is the run ID
           with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`
 
+        steps:
         control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
         GPU workers: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8

@@ -53,6 +53,33 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
 }
 
 #[test]
+fn a_pipe_gets_the_headings_of_a_terminal() {
+    let kup = Kup::new();
+    let command = "plan v1.37.4 --sim 1+2@v1.36.8 --set batch=2";
+    let piped = kup.run(command).exits(0).prints("\nverdict: ready").prints("\nway back: `kup rollback`");
+
+    let Some(terminal) = Terminal::open(&kup, (120, 100), &format!("kup {command} --verbose")) else {
+        return;
+    };
+    let screen = terminal.shows("exit 0");
+    let first_words = screen.lines().filter_map(|row| row.split_once("  ")).map(|(word, _)| word);
+    let headings = Vec::from_iter(first_words.filter(|word| word.starts_with(char::is_uppercase)));
+    assert_eq!(
+        headings,
+        ["Settings", "Checks", "Impact", "Extras", "Duration", "Rollback", "Steps"],
+        "{screen}"
+    );
+
+    let mut lines = piped.stdout.lines();
+    for heading in headings {
+        assert!(
+            lines.any(|line| line.starts_with(&format!("{}:", heading.to_lowercase()))),
+            "{heading}: {piped:?}"
+        );
+    }
+}
+
+#[test]
 fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
     let kup = Kup::new().with("1.toml", shape(1, 0, 3)).with("43.toml", shape(3, 40, 90));
     for (file, stop, lose) in [

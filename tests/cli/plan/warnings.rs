@@ -28,7 +28,7 @@ fn a_certain_pause_comes_first_and_chosen_losses_are_no_warning() {
     let kup = cluster(&workloads, "[[budget]]\nname = \"db\"\nmin_available = \"80%\"\n");
 
     let plan = kup.run(&format!("plan {JOB} --set emptydir=delete")).stdout;
-    let verdict = plan.split("\n\n").find(|section| section.starts_with("verdict: ")).unwrap();
+    let verdict = plan.split("\n\n").find(|section| section.starts_with("checks:\nverdict: ")).unwrap();
     let points: Vec<&str> = verdict.lines().filter(|line| line.starts_with("  - ")).collect();
     assert!(points.len() == 1 && points[0].contains("the run will pause"), "{plan}");
     assert!(plan.contains("12 workloads will lose emptyDir data"), "{plan}");

@@ -107,7 +107,7 @@ def start_builds(api: Api) -> None:
 def check_first_plan(ran: subprocess.CompletedProcess[str]) -> None:
     text = ran.stdout + ran.stderr
     # The plan also lists its steps with dashes.
-    verdict = "\n".join(section for section in ran.stdout.split("\n\n") if section.startswith("verdict: "))
+    verdict = "\n".join(section for section in ran.stdout.split("\n\n") if section.startswith("checks:"))
     expect(verdict, f"the plan has no verdict:\n{text}")
     points = re.findall(r"^  - (?!blocked by).*", f"{verdict}\n{ran.stderr}", re.MULTILINE)
     points += re.findall(r"^(?:blocked|warning|risk|fails now): .*", text, re.MULTILINE)
