@@ -1,6 +1,6 @@
 //! The sentences that say how a run has ended or how far it is, for its last screen and for `kup status`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use dsl::program::OnFailure;
 use dsl::value::Version;
@@ -115,11 +115,17 @@ fn rolled_back(saved: &RunRecord) -> String {
 
 /// Says how many nodes the run has finished.
 fn progress(saved: &RunRecord) -> Option<String> {
-    let progress = node_progress::of_run(saved);
+    let mut progress = node_progress::of_run(saved);
     if let Some(NewKubelet { version, is_older, nodes, all }) = new_kubelet(saved, &progress) {
         let verb = if is_older { "downgraded" } else { "upgraded" };
         return Some(format!("{nodes} of {} {verb} to {version}.", count(all, "node")));
     }
+
+    // A node that needs no change is done from the start.
+    let plan = saved.plan();
+    let changes = plan.ids().filter(|id| plan.step(*id).changes() && !plan.step(*id).only_downloads());
+    let changed: HashSet<&str> = changes.filter_map(|id| plan.subject(id)).collect();
+    progress.retain(|node| changed.contains(node.node.as_str()));
 
     let done = progress.iter().filter(|node| node.state == NodeState::Done).count();
     if done == 0 {
@@ -136,7 +142,8 @@ fn progress(saved: &RunRecord) -> Option<String> {
 fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubelet> {
     let inventory = &saved.stored.inventory;
     let mut current: HashMap<&str, Version> = HashMap::new();
-    for node in progress {
+    // A failed node is not upgraded yet, even if its new kubelet runs.
+    for node in progress.iter().filter(|node| node.state != NodeState::Failed) {
         if let Some(version) = node.version.as_ref().and_then(|version| version.parse().ok()) {
             current.insert(node.node.as_str(), version);
         }
@@ -162,6 +169,12 @@ fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubele
 /// Says why a run is paused, unless its failures do. Then it returns the advice of the playbook, if this has its own.
 pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
     let reason = saved.pause()?;
+    // Rolled-back nodes have their own line.
+    let rolled_back = reason.strip_suffix(" was rolled back");
+    if rolled_back.is_some_and(|node| saved.scheduler().rolled_back_nodes().contains(&node)) {
+        return None;
+    }
+
     if !saved.unsolved_failures().iter().any(|(_, failed)| reason.contains(&failed.failure.message)) {
         return Some(format!("reason: {}", one_line(reason)));
     }

@@ -173,9 +173,7 @@ pub(crate) fn root_cause(failure: &Failure) -> String {
 fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &FailedAttempt) -> &'static str {
     let what = scheduler.plan().step(step);
     let node = scheduler.plan().subject(step);
-    // While the run can continue, its rolled-back nodes have their own line.
-    let is_rolled_back = !scheduler.state().can_go_forward()
-        && node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
+    let is_rolled_back = node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
 
     match (failed.attempt, scheduler.state().step(step).state) {
         (Attempt::LastUndo, _) if what.is_wait() => "failed during rollback",
@@ -184,8 +182,11 @@ fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &Faile
         (_, StepState::Undone) => "failed, undone",
         (_, StepState::UndoFailed) => "failed, not undone",
         (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
+        (_, StepState::Skipped) if is_rolled_back => "failed, rolled back, excluded",
         (_, StepState::Skipped) => "failed, excluded",
         (_, StepState::Done) if summary.failed_soak == Some(step) => "failed during the soak",
+        // While the run can continue, its rolled-back nodes have their own line.
+        _ if is_rolled_back && scheduler.state().can_go_forward() => "failed before the rollback",
         _ if is_rolled_back => "failed, node rolled back",
         _ => "failed",
     }

@@ -28,7 +28,9 @@ fn a_worker_goes_back_alone_and_the_run_continues_without_it() {
     let paused = kup.run(&format!("{UPGRADE} 1+3@v1.36.8 --fault F23@w2")).exits(3);
     let back = follow(&kup, &paused, "--node w2").exits(0).says("rolled back, will be redone: w2");
     assert!(!back.stderr.contains("cordoned by this run"), "{}", back.stderr);
-    kup.run("status").prints("w2 restart kubelet failed: ").prints("rolled back, will be redone: w2");
+    kup.run("status")
+        .prints("w2 restart kubelet failed before the rollback: ")
+        .prints("rolled back, will be redone: w2");
     assert_eq!(node(&kup, "w1"), json!(["done", "v1.37.3", null]));
     assert_eq!(node(&kup, "w2"), json!(["rolled_back", "v1.36.8", null]));
     kup.run("rollback --node w2 --yes").exits(0).says("w2 is already rolled back");

@@ -222,6 +222,27 @@ fn the_last_screen_says_once_what_a_failure_handler_has_undone() {
 }
 
 #[test]
+fn a_pause_counts_neither_a_failed_node_nor_one_without_work() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.36.8 --sim 1+2@v1.36.7 --fault F70@w2 --yes").exits(3).says(" 2 of 3 nodes upgraded");
+
+    let playbook = "playbook \"P\"\nstage a { each node in workers {\n\
+        if node != first(workers) { write file \"/etc/a\" text=\"a\" }\n\
+        if node.name == \"w3\" { read command \"false\" { retry 0 } } else { wait healthy }\n} }\n";
+    let kup = Kup::new().with("p.kup", playbook);
+    kup.run("run p.kup --sim 1+3@v1.36.8 --yes").exits(3).says(" 1 of 2 nodes is done.");
+}
+
+#[test]
+fn an_excluded_worker_still_shows_its_rollback() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F23@w2 --yes").exits(3);
+    let back = kup.run("rollback --node w2 --yes").exits(0);
+    assert!(!back.stderr.contains("reason: "), "{back:?}");
+    kup.run("resume --without w2 --yes").says("restart kubelet failed, rolled back, excluded: ");
+}
+
+#[test]
 fn a_log_reports_each_outage_once() {
     let ran = Kup::new().run(&SMALL[4..]).exits(0).says("\nharm:\n  API ");
     assert_eq!(ran.stderr.matches("longest outage").count(), 1, "{}", ran.stderr);
