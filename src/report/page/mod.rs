@@ -194,7 +194,8 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
     let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
     // The parameters with default values are folded away below the others.
-    let [chosen, defaults] = [false, true].map(|are_defaults| parameters(plan, are_defaults));
+    let [chosen, defaults] =
+        [false, true].map(|are_defaults| parameters(saved.scheduler().plan(), are_defaults));
     let rows = [
         ("run", header.run.clone()),
         ("started", format!("{} by {} on {}", header.started, header.user, header.host)),
