@@ -15,7 +15,7 @@ RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.DOTALL)
 METHODS = {"by-hand": "by hand", "hop": "kup"}
-CONTROL_PLANES = {"one node": "One control plane node", "HA": "HA control plane"}
+COMPARED_CLUSTERS = {"1+2": "One control plane node", "3+2": "HA control plane", "1+8": "Eight workers"}
 
 
 def grouped(runs: list[dict], key: Callable[[dict], object]) -> list[list[dict]]:
@@ -32,8 +32,12 @@ def newest(runs: list[dict], key: Callable[[dict], object]) -> list[dict]:
 
 
 def is_timed(run: dict) -> bool:
-    has_defaults = run["layout"] == "kubeadm" and " --" not in run["command"]
-    return run["row"] in METHODS and has_defaults and not run.keys() & {"fault", "note", "reused"}
+    is_usual = run["layout"] == "kubeadm" and not re.search(" --(?!batch )", run["command"])
+    return run["row"] in METHODS and is_usual and not run.keys() & {"fault", "note", "reused"}
+
+
+def method(run: dict) -> str:
+    return METHODS[run["row"]] + (f" with `batch={run['batch']}`" if "batch" in run else "")
 
 
 def has_fault(run: dict) -> bool:
@@ -41,12 +45,12 @@ def has_fault(run: dict) -> bool:
 
 
 def comparisons(runs: list[dict]) -> dict[str, list[dict]]:
-    """Returns, for each kind of control plane, the runs of the last setup that was upgraded with both methods."""
-    found: dict[str, list[dict]] = {kind: [] for kind in CONTROL_PLANES}
+    """Returns, for each compared cluster, the runs of the last setup that was upgraded with both methods."""
+    found: dict[str, list[dict]] = {}
     for group in grouped([run for run in runs if is_timed(run)], setup):
         if {run["row"] for run in group} == set(METHODS):
-            found["one node" if group[0]["nodes"].startswith("1+") else "HA"] = group
-    return found
+            found[group[0]["nodes"]] = group
+    return {nodes: found[nodes] for nodes in COMPARED_CLUSTERS if nodes in found}
 
 
 def fault_runs(runs: list[dict]) -> list[dict]:
@@ -94,16 +98,14 @@ def setup(run: dict) -> str:
 
 
 def comparison_table(runs: list[dict]) -> list[str]:
-    if not runs:
-        return ["Not measured.", ""]
-
     rows = []
     for run in runs:
         time = duration(run["seconds"]) if run["passed"] else outcome(run)
         failures = [share(run, "failed_api_requests", "api_requests"), share(run, "failed_requests", "requests")]
-        rows.append([METHODS[run["row"]], time, downtime([run]), *failures])
+        rows.append([method(run), time, downtime([run]), *failures])
 
-    commands = " and ".join(sorted({f"`{run['command']}`" for run in runs}))
+    *first, last = sorted({f"`{run['command']}`" for run in runs})
+    commands = f"{', '.join(first)} and {last}"
     header = ["upgrade", "time", "API downtime", "failed API requests", "failed application requests"]
     return [f"{setup(runs[0])}. To repeat the runs, use {commands}.", "", *table(header, rows)]
 
@@ -119,8 +121,8 @@ def comparison_section(runs: list[dict]) -> list[str]:
         ),
         "",
     ]
-    for kind, compared in comparisons(runs).items():
-        lines += [f"### {CONTROL_PLANES[kind]}", "", *comparison_table(compared)]
+    for nodes, compared in comparisons(runs).items():
+        lines += [f"### {COMPARED_CLUSTERS[nodes]}", "", *comparison_table(compared)]
     return lines
 
 
@@ -183,15 +185,14 @@ def averages(runs: list[dict]) -> list[str]:
 
 
 def headline(runs: list[dict]) -> list[str]:
-    rows, sources = [], []
-    for kind, compared in comparisons(runs).items():
-        if compared:
-            rows += [[kind, method, *averages([run for run in compared if run["row"] == row])] for row, method in METHODS.items()]
-            sources.append((kind, versions(compared[0])))
+    rows = []
+    sources: dict[str, list[str]] = {}
+    for nodes, compared in comparisons(runs).items():
+        for name in sorted(set(map(method, compared))):
+            rows.append([nodes, name, *averages([run for run in compared if method(run) == name])])
+        sources.setdefault(versions(compared[0]), []).append(nodes)
 
-    source = "; ".join(f"{kind}: {text}" for kind, text in sources)
-    if len({text for _, text in sources}) == 1:
-        source = sources[0][1]
+    source = "; ".join(text if len(sources) == 1 else f"{' and '.join(sizes)}: {text}" for text, sizes in sources.items())
     sentences = [f'These are averages from small real clusters ({source}). "By hand" is a script of the documented kubeadm commands.']
 
     if faulty := fault_runs(runs):
@@ -202,7 +203,7 @@ def headline(runs: list[dict]) -> list[str]:
             f"{resumed} of them after `kup resume` ({'; '.join(sorted(set(map(versions, faulty))))})."
         )
 
-    header = ["control plane", "upgrade", "time", "API downtime", "failed application requests", "runs"]
+    header = ["control plane nodes + workers", "upgrade", "time", "API downtime", "failed application requests", "runs"]
     return [*table(header, rows), " ".join([*sentences, "[Measurements](docs/measurements.md) lists each of these runs."]), ""]
 
 

@@ -26,10 +26,10 @@ class Figures(unittest.TestCase):
 
     def test_a_comparison_stays_until_both_methods_are_repeated(self) -> None:
         new = [run("hop", "0.2.0"), run("by-hand", "0.2.0")]
-        self.assertEqual(page.comparisons([*OLD, new[0]]), {"one node": OLD, "HA": []})
+        self.assertEqual(page.comparisons([*OLD, new[0]]), {"1+2": OLD})
         self.assertTrue(page.other_section([*OLD, new[0]]))
 
-        self.assertEqual(page.comparisons(OLD + new), {"one node": new, "HA": []})
+        self.assertEqual(page.comparisons(OLD + new), {"1+2": new})
         self.assertFalse(page.other_section(OLD + new))
 
     def test_equal_results_share_a_row(self) -> None:
@@ -39,7 +39,7 @@ class Figures(unittest.TestCase):
 
     def test_different_setups_are_not_compared(self) -> None:
         for difference in [{"systems": ["Debian 13"]}, {"nodes": "1+1"}, {"note": "busy"}, {"command": "matrix/run hop --smooth"}]:
-            self.assertEqual(page.comparisons([*OLD, run("hop", "0.1.0") | difference])["one node"], OLD)
+            self.assertEqual(page.comparisons([*OLD, run("hop", "0.1.0") | difference])["1+2"], OLD)
 
     def test_a_new_version_replaces_only_the_faults_that_it_repeats(self) -> None:
         runs = [fault("0.1.0", 1), fault("0.1.0", 2), fault("0.2.0", 1), run("hop", "0.2.0")]
@@ -50,9 +50,17 @@ class Figures(unittest.TestCase):
         runs = [*OLD, run("by-hand", "0.2.0", "3+2"), *(run("hop", "0.2.0", "3+2") | hop for hop in hops)]
         text = "\n".join(page.headline(runs))
 
-        self.assertIn("| one node | kup | 5m00s | not measured | 0 of 100 |", text)
-        self.assertIn("| HA | kup | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
-        self.assertIn("one node: kup 0.1.0, Kubernetes v1.36.8 to v1.37.3; HA: kup 0.2.0", text)
+        self.assertIn("| 1+2 | kup | 5m00s | not measured | 0 of 100 |", text)
+        self.assertIn("| 3+2 | kup | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
+        self.assertIn("1+2: kup 0.1.0, Kubernetes v1.36.8 to v1.37.3; 3+2: kup 0.2.0", text)
+
+    def test_more_workers_and_batches_get_their_own_rows(self) -> None:
+        batched = run("hop", "0.2.0", "1+8", batch="25%", command="matrix/run hop --batch 25%", seconds=200)
+        rows = page.headline([*OLD, batched, run("by-hand", "0.2.0", "1+8"), run("hop", "0.2.0", "1+8")])[2:7]
+        self.assertEqual(
+            [row.split(" | not measured")[0] for row in rows[1:]],
+            ["| 1+2 | kup | 5m00s", "| 1+8 | by hand | 5m00s", "| 1+8 | kup | 5m00s", "| 1+8 | kup with `batch=25%` | 3m20s"],
+        )
 
 
 if __name__ == "__main__":
