@@ -285,7 +285,7 @@ impl RunRecord {
 
     /// Describes the run: the title of its playbook, and the parameters that were given.
     pub fn description(&self) -> String {
-        let plan = &self.stored.plan;
+        let plan = self.scheduler.plan();
         let default = Origin::Default.to_string();
         let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
         let given = plan.params.iter().filter(|(name, _)| is_given(name));
