@@ -73,6 +73,20 @@ fn own_hosts_get_a_hosts_file_that_is_never_overwritten() {
 }
 
 #[test]
+fn an_upgrade_that_cannot_patch_etcd_proposes_a_run_that_does() {
+    let cluster = "version = \"v1.33.4\"\ncontrol_plane = 3\netcd_patch = \"3.5.16\"\n";
+    let kup = Kup::new().with("c.toml", cluster);
+    kup.run("plan v1.34.3 --sim c.toml").says("upgrade with `--set etcd_patch=");
+    kup.run("new up.kup --upgrade").exits(0);
+
+    let blocked =
+        kup.run("plan up.kup v1.34.3 --sim c.toml").says("upgrade with `kup run std/kubeadm-patch ");
+    let (_, hint) = blocked.stderr.split_once("upgrade with `kup ").unwrap();
+    kup.run(&format!("{} --yes", hint.split('`').next().unwrap())).exits(0);
+    kup.run(&format!("plan up.kup v1.34.3 --sim run:{}", crate::cli::run_id(&kup))).exits(0);
+}
+
+#[test]
 fn the_hosts_file_of_a_cluster_has_all_nodes() {
     let api = api("v1.33.4");
     let kup = with_cluster(&api);

@@ -6,7 +6,9 @@ use std::path::Path;
 use dsl::program::TARGET;
 use dsl::value::{Minor, Value};
 use engine::claim::Name;
+use engine::inventory::Inventory;
 use engine::law::Law;
+use engine::plan::Plan;
 use engine::problem::{Advice, Remedy};
 
 use crate::library::shipped;
@@ -20,14 +22,30 @@ use crate::wording::first_of;
 const KUBEADM: [&str; 3] = ["std/kubeadm-patch", "std/kubeadm-minor", "std/kubeadm-hops"];
 
 /// Rewrites the upgrades in some advice as the user's command with another target or playbook.
-pub(crate) fn with_settings(advice: &Advice, args: &RunOptions) -> Advice {
+pub(crate) fn with_settings(
+    advice: &Advice,
+    args: &RunOptions,
+    plan: &Plan,
+    inventory: &Inventory,
+) -> Advice {
     let mut text = advice.to_string();
     for remedy in advice.remedies() {
-        if let Some(other) = options_for(remedy, args) {
+        let separate = separate_etcd_patch(remedy, plan, inventory);
+        if let Some(other) = options_for(separate.as_ref().unwrap_or(remedy), args) {
             text = text.replace(&format!("`{}`", remedy.line("")), &format!("`{}`", other.words("run")));
         }
     }
     advice.reworded(text)
+}
+
+/// Returns the run that only patches etcd, for a playbook that lacks the setting.
+fn separate_etcd_patch(remedy: &Remedy, plan: &Plan, inventory: &Inventory) -> Option<Remedy> {
+    let Remedy::Set { param, value, .. } = remedy else { return None };
+    if param != stdlib::etcd::releases::SETTING || plan.params.contains_key(param) {
+        return None;
+    }
+    let now = inventory.version.as_ref()?.to_string();
+    Some(Remedy::run("std/kubeadm-patch", &[(TARGET, &now), (param, value)]))
 }
 
 fn options_for(remedy: &Remedy, args: &RunOptions) -> Option<RunOptions> {

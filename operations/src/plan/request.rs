@@ -138,9 +138,9 @@ impl RunRequest {
         if self.environment.is_real() {
             planned.local_node = local_node::find(&planned).await;
         }
-        let Planned { blockers, fails_now, risks, .. } = &mut planned;
+        let Planned { plan, session, blockers, fails_now, risks, .. } = &mut planned;
         for (_, failure) in blockers.iter_mut().chain(fails_now).chain(risks) {
-            failure.hint = other_upgrades::with_settings(&failure.hint, &self.args);
+            failure.hint = other_upgrades::with_settings(&failure.hint, &self.args, plan, &session.inventory);
             self.options.complete_failure(failure);
         }
         Ok(planned)

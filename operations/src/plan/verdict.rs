@@ -54,7 +54,9 @@ impl Verdict {
             self.warnings.insert(0, warning);
             self.warnings.sort_by_key(|warning| warning.topic);
         }
-        self.map_advice(|advice| other_upgrades::with_settings(advice, args))
+        self.map_advice(|advice| {
+            other_upgrades::with_settings(advice, args, &planned.plan, &planned.session.inventory)
+        })
     }
 
     /// Returns the verdict of a run that only checks.

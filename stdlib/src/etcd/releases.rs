@@ -64,7 +64,7 @@ struct BundledMinor {
 pub(crate) static TABLE: DatedTable<Table> = table!("releases.toml");
 
 /// The setting that installs patches of etcd.
-pub(crate) const SETTING: &str = "etcd_patch";
+pub const SETTING: &str = "etcd_patch";
 
 /// The hint for a finding of this table that no patch settles, if kubeadm upgrades etcd.
 pub(crate) const HINT: &str =
