@@ -101,7 +101,7 @@ impl Upgrade<'_> {
     }
 }
 
-/// What is wrong with a release.
+/// A known problem of a release.
 struct Flaw {
     weight: Weight,
     text: String,
