@@ -299,3 +299,104 @@ fn eviction_order(state: &State, injectors: &Injectors, node: &str, uids: &[&str
     }
     if order.first.is_empty() || order.later.is_empty() { Order::default() } else { order }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::PodObject;
+    use crate::applications::controller::Controller;
+
+    const START: Duration = Duration::from_secs(1000);
+
+    /// Shows the watch a pod of CoreDNS. If it is new and Ready, it has been so for a minute.
+    fn see(state: &mut State, uid: &str, version: &str, ready: &str, now: Duration) {
+        let owner = json!({
+            "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "coredns-5d78c9869d", "uid": "set", "controller": true,
+        });
+        let pod = json!({
+            "metadata": {
+                "namespace": "kube-system", "name": uid, "uid": uid, "resourceVersion": version,
+                "labels": { "pod-template-hash": "5d78c9869d" }, "ownerReferences": [owner],
+            },
+            "spec": { "nodeName": "cp1" },
+            "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": ready }] },
+        });
+        let text = pod.to_string();
+        let object: PodObject<'_> = serde_json::from_str(&text).unwrap();
+        state.pods.apply(&object, false, (now, Duration::from_secs(60)));
+    }
+
+    /// Returns two ready pods, and a new one that is starting.
+    fn rollout() -> (State, WorkloadId) {
+        let mut state = State::default();
+        see(&mut state, "old-1", "1", "True", START);
+        see(&mut state, "old-2", "2", "True", START);
+        see(&mut state, "new", "3", "False", START);
+
+        let index = state.pods.id_of("kube-system/Deployment/coredns").unwrap();
+        let controller = Controller::new(&json!({ "spec": { "replicas": 2 } }));
+        state.pods.workloads[index].controller = Some((controller, START));
+        (state, index)
+    }
+
+    #[test]
+    fn a_pod_with_a_negative_priority_that_finds_no_node_is_not_needed() {
+        for (priority, need) in [(-10, 1), (0, 2)] {
+            let mut state = State::default();
+            let mut show = |uid: &str, condition: Json| {
+                let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "spare", "uid": "set", "controller": true });
+                let metadata =
+                    json!({ "namespace": "shop", "name": uid, "uid": uid, "ownerReferences": [owner] });
+                let pod = json!({ "metadata": metadata, "spec": { "priority": priority }, "status": { "conditions": [condition] } });
+                let text = pod.to_string();
+                state.pods.apply(&serde_json::from_str(&text).unwrap(), false, (START, START));
+            };
+            show("spare-0", json!({ "type": "Ready", "status": "True" }));
+            show("spare-1", json!({ "type": "PodScheduled", "status": "False" }));
+            let index = state.pods.id_of("shop/StatefulSet/spare").unwrap();
+            state.pods.workloads[index].ready_at_start = 2;
+
+            assert_eq!(state.need(index), need);
+            assert_eq!(counts(&state, index, START).keeps_last_pod(), priority == 0);
+        }
+    }
+
+    #[test]
+    fn a_starting_pod_is_evicted_only_in_the_version_that_is_not_ready() {
+        let (mut state, index) = rollout();
+        assert!(matches!(
+            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
+            Decision::Evict
+        ));
+        assert_eq!(version_to_evict(&state, "new", START).as_deref(), Some("3"));
+        assert_eq!(version_to_evict(&state, "old-1", START), None);
+
+        let later = START + SETTLE;
+        see(&mut state, "new", "4", "False", later);
+        assert_eq!(version_to_evict(&state, "new", later).as_deref(), Some("4"));
+        assert_eq!(state.pods.workloads[index].changed_at, START, "a version is no progress");
+    }
+
+    #[test]
+    fn a_pod_that_has_just_become_ready_in_a_rollout_stays() {
+        let (mut state, _) = rollout();
+        see(&mut state, "new", "4", "True", START);
+
+        assert!(matches!(
+            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
+            Decision::Delay(_)
+        ));
+        assert!(matches!(
+            ask_rules(&mut state, "new", &HashMap::new(), (false, false), START + SETTLE).0,
+            Decision::Evict
+        ));
+    }
+
+    #[test]
+    fn a_pdb_leaves_the_decision_about_a_starting_pod_to_the_api() {
+        let (mut state, index) = rollout();
+        state.pods.workloads[index].budgets.push("coredns".to_string());
+        assert_eq!(version_to_evict(&state, "new", START), None);
+        assert_eq!(version_to_evict(&state, "deleted", START), None);
+    }
+}
