@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use engine::event::{Event, Outcome};
+use engine::plan::rollback::{Omission, RollbackStep};
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Scheduler};
 use runtime::journal::Store;
@@ -184,8 +185,8 @@ fn runbook(random: &mut Random, batch: usize) -> String {
     text + SCRIPTS
 }
 
-/// Returns the scripts that a rollback has wrongly repeated or omitted.
-fn wrong_scripts(plan: &Plan, events: &[Event]) -> Vec<String> {
+/// Returns the scripts that a rollback has wrongly repeated or omitted. `reported` are the waits that it has listed as omitted.
+fn wrong_scripts(plan: &Plan, events: &[Event], reported: &[StepId]) -> Vec<String> {
     let is_done =
         |id: StepId| events.iter().any(|event| matches!(event, Event::StepDone { step, .. } if *step == id));
     let undone = |id: StepId| events.iter().rposition(|event| *event == Event::UndoDone { step: id });
@@ -206,16 +207,33 @@ fn wrong_scripts(plan: &Plan, events: &[Event]) -> Vec<String> {
         let repeated = plan.ids().filter(is_twin).filter_map(undone).max();
         let lane = || plan.ids().filter(|other| plan.step(*other).scope == step.scope);
         let last_undo = lane().filter(|other| plan.needs_replay(*other)).filter_map(undone).min();
-        // The rollback reports a wait that may look for a service which it removes.
-        let is_in_lane =
-            |other: &&engine::plan::Step| plan.around(other.scope).any(|scope| scope == step.scope);
-        let is_doubtful =
-            plan.steps.iter().filter(is_in_lane).any(|other| other.kind == dsl::program::Kind::Setup);
-        if repeated < last_undo && !is_doubtful {
+        if repeated >= last_undo {
+            continue;
+        }
+        if !follows_setup(plan, events, id) {
             wrong.push(format!("{} was not repeated", step.key));
+        } else if !plan.ids().filter(is_twin).any(|twin| reported.contains(&twin)) {
+            wrong.push(format!("{} was omitted without a report", step.key));
         }
     }
     wrong
+}
+
+/// Returns whether a wait on a worker may look for something that the rollback removes: the last change that needs an undo has set
+/// up a package or a service, or has restarted that service.
+fn follows_setup(plan: &Plan, events: &[Event], wait: StepId) -> bool {
+    let is_in_lane =
+        |id: StepId| plan.around(plan.step(id).scope).any(|scope| scope == plan.step(wait).scope);
+    let has_worked =
+        |id: StepId| events.iter().any(|event| matches!(event, Event::WorkFound { step, .. } if *step == id));
+    let changes =
+        plan.ids().filter(|id| *id < wait && is_in_lane(*id) && has_worked(*id) && plan.needs_replay(*id));
+    let changes: Vec<&str> = changes.map(|id| plan.step(id).action.as_str()).collect();
+    let is_setup = match changes.last() {
+        Some(&"restart service") => changes.contains(&"ensure service"),
+        last => matches!(last, Some(&"ensure packages" | &"ensure service")),
+    };
+    is_setup && plan.subject(wait).is_some_and(|node| node.starts_with('w'))
 }
 
 /// Returns everything that a runbook can change.
@@ -276,20 +294,26 @@ fn missing_restarts(plan: &Plan, events: &[Event]) -> Vec<String> {
 }
 
 /// Returns the steps that `kup rollback` would list now.
-fn listed(run: &SimulatedRun, events: Vec<Event>) -> Vec<&str> {
+fn listed(run: &SimulatedRun, events: Vec<Event>) -> Vec<RollbackStep> {
     let plan = &run.stored.plan;
     let scheduler = Scheduler::replay(Arc::new(plan.clone()), 7, events.into_iter().map(|event| (0, event)));
-    let steps = scheduler.rollback_plan(&run.stored.inventory, None);
-    steps.iter().filter_map(|step| Some(plan.step(step.executed()?).key.as_str())).collect()
+    scheduler.rollback_plan(&run.stored.inventory, None)
 }
 
 /// Rolls back a run, and returns what is wrong with its journal.
 async fn roll_back(run: &SimulatedRun, store: &Store, mut kill: Option<Point>) -> Vec<String> {
     let end = Event::RunFinished { outcome: Outcome::Compensated };
     let mut wrong = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let known = run.events(store).len();
-        let list = listed(run, run.events(store));
+        let mut list = Vec::new();
+        for step in listed(run, run.events(store)) {
+            list.extend(step.executed().map(|id| run.stored.plan.step(id).key.as_str()));
+            if let RollbackStep::Omit(id, Omission::MayExpectChange) = step {
+                reported.push(id);
+            }
+        }
         let rollback = Input::Rollback { by: "ann".into(), why: String::new() };
         let outcome = match kill.take() {
             Some(point) => run.continue_until(store, rollback, Some(point)).await,
@@ -316,7 +340,7 @@ async fn roll_back(run: &SimulatedRun, store: &Store, mut kill: Option<Point>) -
             wrong.push(format!("the rollback has failed: {failure:?}"));
         }
         wrong.extend(missing_restarts(&run.stored.plan, &events));
-        wrong.extend(wrong_scripts(&run.stored.plan, &events));
+        wrong.extend(wrong_scripts(&run.stored.plan, &events, &reported));
         return wrong;
     }
 }
