@@ -115,16 +115,25 @@ fn cluster(addons: &[&Addon], (control_plane, workers): (usize, usize)) -> Kup {
     Kup::new().with("c.toml", text)
 }
 
-/// Follows the hints that allow a Deployment a second pod.
-fn annotate(kup: &Kup, said: &str) {
-    let mut text = std::fs::read_to_string(kup.path("c.toml")).unwrap();
-    for name in said.split("`kubectl annotate deployment ").skip(1).filter_map(|rest| rest.split(' ').next())
-    {
-        let start = r#""kind":"Deployment","metadata":{"#;
-        let annotated = format!(r#"{start}"annotations":{{"kup.dev/surge":"true"}},"name":"{name}""#);
-        text = text.replace(&format!(r#"{start}"name":"{name}""#), &annotated);
+/// The only add-on for which kup prints no command: its PDBs need a second pod, which takes a kubectl annotation.
+const NEEDS_KUBECTL: &str = "knative-serving";
+
+/// Follows the kubectl hints for that add-on. Returns whether there were any.
+fn annotate(kup: &Kup, said: &str) -> bool {
+    let old = std::fs::read_to_string(kup.path("c.toml")).unwrap();
+    let mut text = old.clone();
+    for name in ["activator", "webhook"] {
+        if said
+            .contains(&format!("`kubectl annotate deployment {name} -n {NEEDS_KUBECTL} kup.dev/surge=true"))
+        {
+            let start = r#""kind":"Deployment","metadata":{"#;
+            let own = format!(r#""name":"{name}","namespace":"{NEEDS_KUBECTL}""#);
+            let annotated = format!(r#"{start}"annotations":{{"kup.dev/surge":"true"}},{own}"#);
+            text = text.replace(&format!("{start}{own}"), &annotated);
+        }
     }
-    std::fs::write(kup.path("c.toml"), text).unwrap();
+    std::fs::write(kup.path("c.toml"), &text).unwrap();
+    text != old
 }
 
 /// Upgrades a cluster as a user would. Returns how the promise was broken.
@@ -135,8 +144,11 @@ fn broken_promise(kup: &Kup) -> Option<String> {
         if ran.code != 4 || kup.state().join("runs").exists() {
             break;
         }
-        annotate(kup, &ran.stderr);
-        line = printed_command(&ran.stderr).unwrap_or(line).replace(" --yes", "");
+        match (annotate(kup, &ran.stderr), printed_command(&ran.stderr)) {
+            (_, Some(printed)) => line = printed.replace(" --yes", ""),
+            (true, None) => {}
+            (false, None) => break,
+        }
         ran = kup.run(&format!("{line} --yes"));
     }
     (ran.code != 0).then(|| ran.stdout + &ran.stderr)
@@ -201,7 +213,7 @@ fn a_webhook_may_cover_its_own_pods_and_an_object_may_have_a_generated_name() {
     let text =
         text.replace(r#"["kyverno","kube-system"]"#, r#"["kube-system"]"#).replace(r#""items":["#, job);
     let plan = kup.with("c.toml", text).run("plan v1.37.4 --sim c.toml --set emptydir=delete");
-    assert!(plan.code != 2 && !plan.stderr.contains("no ready endpoint"), "{}", plan.stderr);
+    assert!(matches!(plan.code, 0 | 4) && !plan.stderr.contains("no ready endpoint"), "{}", plan.stderr);
 }
 
 #[test]
@@ -284,5 +296,5 @@ fn a_plan_without_a_forecast_is_not_ready() {
     let plan = kup.run("plan v1.34.2 --sim c.toml").exits(4).says(blocker);
 
     let accepted = kup.run(&printed_command(&plan.stderr).unwrap());
-    assert!(accepted.code != 2 && !accepted.stderr.contains(blocker), "{}", accepted.stderr);
+    assert!(matches!(accepted.code, 0 | 4) && !accepted.stderr.contains(blocker), "{}", accepted.stderr);
 }

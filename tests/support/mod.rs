@@ -193,6 +193,7 @@ impl Kup {
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
         let code = output.status.code().expect("kup ends by itself and not by a signal");
         let ran = Ran { code, stdout: text(output.stdout), stderr: text(output.stderr) };
+        assert!(code != 101 && !ran.stderr.contains("panicked at"), "kup panicked:\n{}", tail(&ran.stderr));
         labels::check(&ran.stdout);
         labels::check(&ran.stderr);
         ran
