@@ -177,8 +177,8 @@ fn rebuild_failed(step: &str, why: &str, others: usize) -> String {
     let why = one_line(why);
     let more = if others > 0 { format!(", and {others} more") } else { String::new() };
     format!(
-        "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` failed on replay{more}: {why}\n  if you changed the playbook's files, revert them; otherwise, run the \
-         playbook from the start"
+        "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` failed on replay{more}: {why}\n  the replay's timing or the playbook's files differ from the run's; \
+         revert any edits, or run the playbook from the start"
     )
 }
 

@@ -204,15 +204,15 @@ fn a_drain_that_a_resumed_run_has_repeated_stays() {
 #[test]
 fn a_race_ends_as_in_the_run() {
     // The drain of cp1 evicts a new pod of CoreDNS just before it is Ready. Otherwise the rollout would stop an old pod.
-    let kup = Kup::new();
-    let upgrade = "run std/kubeadm-and-os --set target=v1.37.3 --yes";
-    let paused =
-        kup.run(&format!("{upgrade} --sim 1+2@v1.36.8 --seed 5 --fault F35@w1 --fault F29@w2")).exits(3);
-    let run = id(&paused);
+    for seed in [4, 5, 7] {
+        let kup = Kup::new();
+        let upgrade = "run std/kubeadm-and-os --set target=v1.37.3 --yes --sim 1+2@v1.36.8";
+        let run = id(&kup.run(&format!("{upgrade} --seed {seed} --fault F35@w1 --fault F29@w2")).exits(3));
 
-    kup.run(&format!("runs repair w1 {run}")).exits(0);
-    kup.run(&format!("runs repair w2 {run}")).exits(0);
-    id(&kup.run(&format!("resume {run} --yes")).exits(0));
+        kup.run(&format!("runs repair w1 {run}")).exits(0);
+        kup.run(&format!("runs repair w2 {run}")).exits(0);
+        id(&kup.run(&format!("resume {run} --yes")).exits(0));
+    }
 }
 
 #[test]

@@ -98,6 +98,8 @@ impl Cluster {
     pub fn vary(&self, variant: u64) {
         let mut world = lock(&self.world);
         world.random = Random::named(variant, "variant");
+        // A run can win a race by seconds that no other random times give, if a slow command precedes it.
+        world.pod_lag = std::time::Duration::from_secs(variant % 2 * variant);
         for node in world.nodes.values_mut() {
             node.random = Random::new(node.random.bits() ^ variant);
         }

@@ -85,6 +85,8 @@ pub struct World {
     pub faults: Vec<Fault>,
     /// The source of random numbers.
     pub random: Random,
+    /// How much longer each pod takes to start, while a variant of a run is replayed.
+    pub pod_lag: Duration,
     /// The virtual clock.
     pub clock: Clock,
     /// Ends the simulated kup, because its machine crashes (fault F42).

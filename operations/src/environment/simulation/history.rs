@@ -186,6 +186,7 @@ impl History {
                 others: failed.len() - 1,
             });
         }
+        sim::world::lock(&cluster.world).pod_lag = Duration::ZERO;
         Ok(Some(cluster))
     }
 }

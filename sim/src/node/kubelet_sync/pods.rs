@@ -50,7 +50,7 @@ pub(crate) async fn watch_pods(shared: Shared) {
             if begins && network::runs_pause(object) {
                 tokio::spawn(start_pause(shared, id));
             } else if begins {
-                let wait = world.random.between(POD_START.0, POD_START.1);
+                let wait = world.random.between(POD_START.0, POD_START.1) + world.pod_lag;
                 tokio::spawn(start_pod(shared, id, wait, pod::startup_delay(object)));
             } else {
                 let grace = object["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(30);
