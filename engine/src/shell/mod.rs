@@ -62,6 +62,12 @@ pub(crate) fn name_of(path: &str) -> &str {
 /// Stands for a variable or a substitution whose value only the run knows.
 pub(crate) const UNKNOWN_VALUE: &str = "$_";
 
+/// Stands for the rest of a text that has more than [`MOST_LEVELS`] nested substitutions or shells.
+pub(crate) const TOO_DEEP: &str = "$(...)";
+
+/// Each level needs a stack frame, and a line in a variable can run itself forever.
+const MOST_LEVELS: usize = 400;
+
 /// How many words the variables in one word may yield. Nested loops multiply them.
 const MOST_VALUES: usize = 64;
 
@@ -86,7 +92,9 @@ pub(crate) fn simple_commands(text: &str, args: &[String]) -> Vec<SimpleCommand>
         walk.variables.insert((index + 1).to_string(), vec![arg.clone()]);
         walk.variables.entry("@".to_string()).or_default().push(arg.clone());
     }
-    walk.text(text);
+    if walk.text(text, 0).is_none() {
+        walk.commands.push(SimpleCommand { words: vec![TOO_DEEP.to_string()], ..SimpleCommand::default() });
+    }
     walk.commands
 }
 
@@ -103,7 +111,9 @@ struct Walk {
 }
 
 impl Walk {
-    fn text(&mut self, text: &str) {
+    /// Adds the commands of a text. Returns `None` if they are nested too deeply.
+    fn text(&mut self, text: &str, level: usize) -> Option<()> {
+        (level <= MOST_LEVELS).then_some(())?;
         let mut keyword = None;
         for part in parse(text) {
             let starts_loop = std::mem::replace(&mut keyword, part.keyword) == Some("for");
@@ -111,7 +121,7 @@ impl Walk {
             let variables = part.words.iter().flat_map(|word| word.split(VARIABLE).skip(1).step_by(2));
             // A single word is the name of a variable.
             for substitution in variables.filter(|inner| inner.contains(' ')) {
-                self.text(substitution);
+                self.text(substitution, level + 1)?;
             }
 
             let written = part.words.iter().skip_while(|word| *word == "!");
@@ -127,24 +137,25 @@ impl Walk {
                     self.variables.insert(name.to_string(), vec![value.to_string()]);
                 }
             }
-            self.command(&part, unwrapped(&words), first);
+            self.command(&part, unwrapped(&words), first, level)?;
         }
+        Some(())
     }
 
     /// Adds a command. Its substitutions begin at the index `first`.
-    fn command(&mut self, part: &Part, words: &[String], first: usize) {
-        let [program, rest @ ..] = words else { return };
+    fn command(&mut self, part: &Part, words: &[String], first: usize, level: usize) -> Option<()> {
+        let [program, rest @ ..] = words else { return Some(()) };
         let file = part.file.as_ref().and_then(|(path, _)| self.expand(path).pop());
         let file = file.filter(|path| path != "/dev/null");
 
         let flags = rest.iter().take_while(|arg| arg.starts_with('-')).count();
         let has_line = rest[..flags].iter().any(|flag| !flag.starts_with("--") && flag.contains('c'));
         if let Some(line) = rest.get(flags).filter(|_| is_shell(program) && has_line) {
-            self.text(line);
+            self.text(line, level + 1)?;
             if let Some(last) = self.commands.last_mut().filter(|last| last.file.is_none()) {
                 last.file = file;
             }
-            return;
+            return Some(());
         }
 
         let piped = self.commands[..first].last().filter(|_| part.link == Link::Pipe);
@@ -157,6 +168,7 @@ impl Walk {
             input: input.unwrap_or_default(),
             substitutions: self.commands.len() - first,
         });
+        Some(())
     }
 
     /// Returns a word with each value of its variables.

@@ -6,7 +6,7 @@ use crate::shell::{SimpleCommand, name_of};
 
 /// The binaries that change nothing, unless [`WRITERS`] says so.
 const READERS: &str = ": [ [[ apt-cache awk basename blkid cat cd cmp cut date df diff dirname dmesg dpkg-query du echo egrep exit \
-    export false fgrep findmnt free fuser getent grep head hostname id journalctl jq local logger ls lsblk lsmod lsof md5sum \
+    export false fgrep findmnt free getent grep head hostname id journalctl jq local logger ls lsblk lsmod lsof md5sum \
     mountpoint netstat pgrep pidof ping printf ps pwd read readlink readonly realpath return sed seq set sha256sum shift sleep sort ss \
     stat tail tee test tr true type uname uniq uptime wc which yq";
 
@@ -31,17 +31,15 @@ const TABLE: &[(&str, &str, &[Change])] = &[
     ("halt poweroff reboot", "", &[Reboot, Interrupt]),
     ("shutdown", "-c -k", &[Harmless]),
     ("shutdown", "", &[Reboot, Interrupt]),
-    (KILLERS, "-HUP", &[Reload, Interrupt]),
+    ("fuser", "-k* -mk* -vk* -mvk* -vmk* --kill", &[Stop, Interrupt]),
+    ("fuser", "", &[]),
+    (KILLERS, "-0 -l", &[]),
+    (KILLERS, "-HUP -SIGHUP HUP SIGHUP --signal=HUP --signal=SIGHUP", &[Reload, Interrupt]),
     (KILLERS, "", &[Stop, Interrupt]),
     (SERVICES, RESTARTS, &[Reload, Start, Interrupt]),
     (SERVICES, "condrestart force-reload", &[Reload, Start, Interrupt]),
     (SERVICES, RELOADS, &[Reload]),
     (SERVICES, "halt kexec poweroff reboot", &[Reboot, Interrupt]),
-    (
-        SERVICES,
-        "mask+swap.target disable+swap.target disable+dphys-swapfile mask+dev-*",
-        &[SwapAtBoot, Disable],
-    ),
     (SERVICES, "disable+--now mask+--now", &[Disable, Stop, Interrupt]),
     (SERVICES, "stop kill", &[Stop, Interrupt]),
     (SERVICES, "disable mask", &[Disable]),
@@ -58,8 +56,8 @@ const TABLE: &[(&str, &str, &[Change])] = &[
     ("mount", "", &[Mount]),
     ("mkfs mkfs.btrfs mkfs.ext4 mkfs.xfs", "", &[Disks]),
     ("swapoff", "", &[Swap]),
-    ("swapon", "--show* -s", &[]),
-    ("swapon", "", &[SwapOn]),
+    ("swapon", "--show* -s --summary", &[]),
+    ("swapon", "", &[Harmless]),
     ("mkswap fsck fstrim resize2fs xfs_growfs modprobe rmmod", "", &[Other]),
     ("grubby", "hugepages=* --args=hugepages=*", &[HugePages]),
     ("ip ifconfig nmcli", "mtu 802-3-ethernet.mtu ethernet.mtu", &[Mtu]),
@@ -70,6 +68,7 @@ const TABLE: &[(&str, &str, &[Change])] = &[
     ("ip ifconfig nmcli route iptables ip6tables nft ufw firewall-cmd", "", &[Other]),
     ("apt-mark", "hold", &[Holds]),
     ("apt-mark", "", &[Harmless]),
+    (PACKAGES, "versionlock+delete versionlock+clear versionlock+list", &[Harmless]),
     (PACKAGES, "versionlock addlock al", &[Holds]),
     (PACKAGES, "--download-only --downloadonly makecache", &[Download, Repositories]),
     ("apt apt-get", "-d", &[Download]),
@@ -122,7 +121,10 @@ pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
             return Effects::of_line(line).only_reload().then(|| vec![Reload, Other]);
         }
         _ if is_restart_script(binary) => return Some(vec![Reload, Other]),
-        ("haproxy", ["-c", ..]) | (_, ["-t"]) | ("mount", []) => return Some(Vec::new()),
+        ("haproxy", ["-c", ..])
+        | ("command", ["-v", ..])
+        | (_, ["-t"])
+        | ("mount" | "swapon" | "zramctl", []) => return Some(Vec::new()),
         ("find", _) if !["-delete", "-exec*", "-ok*", "-fprint*"].into_iter().any(has) => {
             return Some(Vec::new());
         }

@@ -1,5 +1,7 @@
 //! The table of known configuration files. A file's content matters only for the thing that the file configures.
 
+use std::collections::BTreeMap;
+
 use super::Change::{self, *};
 use super::{Answer, names};
 use crate::shell::{SimpleCommand, UNKNOWN_VALUE};
@@ -41,9 +43,9 @@ const TABLE: &[(&str, When, Change)] = &[
     ),
     ("/etc/kubernetes/manifests", When::Always, StaticPods),
     ("/etc/kubernetes/pki", When::Always, Certificates),
-    ("/etc/fstab", When::Always, Disks),
+    ("/etc/fstab /etc/systemd/zram /etc/default/zram", When::Always, Disks),
     ("/etc/fstab", When::Removed, Unmount),
-    ("/etc/fstab /etc/systemd /etc/dphys-swapfile /etc/cron /etc/rc.local", When::About("swap"), SwapAtBoot),
+    ("/etc/systemd /etc/dphys-swapfile /etc/cron /var/spool/cron /etc/rc.local", When::About("swap"), Disks),
     (NETWORK_FILES, When::About("mtu"), Mtu),
     (NETWORK_FILES, When::Removed, RemoveRoute),
     ("/etc/sysctl /etc/default/grub /proc/sys/vm /sys/", When::About("hugepages"), HugePages),
@@ -52,25 +54,23 @@ const TABLE: &[(&str, When, Change)] = &[
     ("/", When::Removed, ClosePort),
 ];
 
-/// The words that show what an unknown binary is about.
-const TOPICS: &[(&str, Change)] = &[("swap", Swap), ("swapfile", Swap), ("hugepages", HugePages)];
-
 /// Returns the changes of a verb that writes `content`, in place of the lines that match `replaced`.
 pub(super) fn of_verb(path: &str, content: &str, replaced: Option<&str>) -> Vec<Edit> {
     let old = replaced.unwrap_or_default().replace('\\', " ");
-    let mut found = edits(path, &format!("{content} {old}"), &removed(&old, content), Answer::Yes);
-    // A new fstab drops the old swap lines.
-    if path == "/etc/fstab" && content.trim().contains('\n') {
-        found.push(Edit { change: SwapAtBoot, names: Vec::new(), answer: Answer::Yes });
-    }
-    found
+    edits(path, &format!("{content} {old}"), &removed(&old, content), Answer::Yes)
 }
 
-/// Returns the changes of a command that writes a file. `all` are the commands of the same text.
-pub(super) fn of_command(path: &str, command: &SimpleCommand, all: &[SimpleCommand]) -> Vec<Edit> {
-    // The file can be any that the other commands name.
+/// Returns the changes through a file whose path only the run knows. It can be any that the commands of the text name.
+pub(super) fn of_unnamed(all: &[SimpleCommand]) -> Vec<Edit> {
+    let found = all.iter().flat_map(|command| of_unknown(&command.words));
+    // Each write gets a copy, so one edit for each change keeps a long script linear.
+    BTreeMap::from_iter(found.map(|edit| (edit.change as u8, edit))).into_values().collect()
+}
+
+/// Returns the changes of a command that writes a file. `unnamed` is the result of [`of_unnamed`].
+pub(super) fn of_command(path: &str, command: &SimpleCommand, unnamed: &[Edit]) -> Vec<Edit> {
     if path.starts_with(UNKNOWN_VALUE) {
-        return all.iter().flat_map(|other| of_unknown(&other.words)).collect();
+        return unnamed.to_vec();
     }
 
     let mut gone = Vec::new();
@@ -80,19 +80,14 @@ pub(super) fn of_command(path: &str, command: &SimpleCommand, all: &[SimpleComma
     edits(path, &format!("{} {}", command.words.join(" "), command.input), &gone, Answer::Yes)
 }
 
-/// Returns what an unknown binary may change, to judge by the files and topics in its words.
+/// Returns what an unknown binary may change, to judge by the files in its words.
 pub(super) fn of_unknown(words: &[String]) -> Vec<Edit> {
     let text = words.join(" ");
-    let mut found: Vec<Edit> =
-        names(words).iter().flat_map(|path| edits(path, &text, &[], Answer::Unknown)).collect();
-    for (topic, change) in TOPICS {
-        if text.split(|c: char| !c.is_alphabetic()).any(|word| word == *topic) {
-            found.push(Edit { change: *change, names: Vec::new(), answer: Answer::Unknown });
-        }
-    }
+    let found = names(words).into_iter().flat_map(|path| edits(&path, &text, &[], Answer::Unknown));
     // A subject would make this a guess on top of a guess.
-    for edit in &mut found {
-        edit.names.clear();
+    let mut found: Vec<Edit> = found.map(|edit| Edit { names: Vec::new(), ..edit }).collect();
+    if text.split(|c: char| !c.is_alphabetic()).any(|word| word == "hugepages") {
+        found.push(Edit { change: HugePages, names: Vec::new(), answer: Answer::Unknown });
     }
     found
 }

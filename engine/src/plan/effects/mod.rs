@@ -11,7 +11,7 @@ use dsl::value::Value;
 
 use self::files::Edit;
 use crate::plan::Step;
-use crate::shell::{SimpleCommand, UNKNOWN_VALUE, simple_commands};
+use crate::shell::{SimpleCommand, TOO_DEEP, UNKNOWN_VALUE, simple_commands};
 
 /// Whether a step makes a change. Of several commands, the greatest answer counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,14 +49,10 @@ pub enum Change {
     Mount,
     /// Unmounts a file system, or makes it read-only.
     Unmount,
-    /// Changes the disks that a boot mounts.
+    /// Changes the disks or the swap that a boot activates.
     Disks,
-    /// Turns swap off now, or lets the kubelet tolerate it.
+    /// May turn swap off, or let the kubelet tolerate it. Only the node can tell whether it has.
     Swap,
-    /// Turns swap on.
-    SwapOn,
-    /// Changes the swap that a boot turns on.
-    SwapAtBoot,
     /// Sets an MTU.
     Mtu,
     /// Removes a route.
@@ -150,6 +146,7 @@ impl Effects {
 
     fn of_text(text: &str, args: &[String]) -> Effects {
         let parsed = simple_commands(text, args);
+        let unnamed_file = files::of_unnamed(&parsed);
         let mut directory = "";
         let mut commands: Vec<Command> = Vec::new();
         for (index, simple) in parsed.iter().enumerate() {
@@ -159,8 +156,10 @@ impl Effects {
                 directory = path;
             }
 
-            let mut command = Command::of(simple, directory, &parsed);
-            if let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words)) {
+            let mut command = Command::of(simple, directory, &unnamed_file);
+            if simple.words.iter().any(|word| word == "start")
+                && let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words))
+            {
                 stop.changes = Some(vec![Change::Reload, Change::Interrupt]);
                 command.changes.get_or_insert_default().push(Change::Reload);
             }
@@ -213,6 +212,11 @@ impl Effects {
         causes.into_iter().max_by_key(|command| command.does_to(change, subject))
     }
 
+    /// Returns whether kup has stopped reading the commands, because they are nested too deeply.
+    pub fn is_too_deep(&self) -> bool {
+        self.0.iter().any(|command| command.binary() == TOO_DEEP)
+    }
+
     /// Returns whether all binaries are known, and make only these changes besides those through files.
     pub fn only(&self, allowed: &[Change]) -> bool {
         self.0.iter().all(|command| command.only(allowed))
@@ -243,8 +247,8 @@ impl Command {
         self.changes.is_none() && !self.names.is_empty()
     }
 
-    /// Describes a parsed command. `all` are those of the same text.
-    fn of(simple: &SimpleCommand, directory: &str, all: &[SimpleCommand]) -> Command {
+    /// Describes a parsed command. `unnamed_file` has the changes through a path that only the run knows.
+    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> Command {
         let words = simple.words.clone();
         let mut command = match binaries::changes(&words) {
             Some(changes) => {
@@ -264,7 +268,7 @@ impl Command {
         }
         for path in written {
             let path = if path.starts_with(['/', '$']) { path } else { format!("{directory}/{path}") };
-            command.edits.extend(files::of_command(&path, simple, all));
+            command.edits.extend(files::of_command(&path, simple, unnamed_file));
         }
         command
     }
@@ -276,7 +280,8 @@ impl Command {
     /// Describes a step that sets up a service or packages.
     fn of_setup(step: &Step) -> Command {
         let Some(service) = step.text_arg(Role::Service) else {
-            return Command { changes: Some(vec![Change::Packages]), ..Command::default() };
+            let names = names(&Vec::from_iter(step.args.values().flat_map(texts)));
+            return Command { changes: Some(vec![Change::Packages]), names, ..Command::default() };
         };
 
         let mut changes = Vec::new();
@@ -303,17 +308,26 @@ impl Command {
     fn does_to(&self, change: Change, subject: Option<&str>) -> Answer {
         let own = match &self.changes {
             Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Answer::Yes,
+            Some(_) if change == Change::Swap && self.may_change_swap() => Answer::Yes,
             None if subject.is_some() && is_named(subject, &self.names) => Answer::Unknown,
+            None if change == Change::Swap && self.may_change_swap() => Answer::Unknown,
             Some(_) | None => Answer::No,
         };
         let edits = self.edits.iter().filter(|edit| edit.change == change && is_named(subject, &edit.names));
         edits.map(|edit| edit.answer).fold(own, Answer::max)
     }
 
+    /// There are too many ways to turn swap off for a table, so any changing command counts that names it.
+    fn may_change_swap(&self) -> bool {
+        let is_about_swap =
+            |word: &String| word.replace("swappiness", "").contains("swap") || word.contains("zram");
+        !self.only(&[Change::Content, Change::Harmless, Change::Other])
+            && self.words.iter().chain(&self.names).any(is_about_swap)
+    }
+
     /// Returns whether the command ends an earlier change, as `mount` ends `umount`.
     fn reverts(&self, change: Change, subject: Option<&str>) -> bool {
         let opposite = [
-            (Change::Swap, Change::SwapOn),
             (Change::Unmount, Change::Mount),
             (Change::Stop, Change::Start),
             (Change::Disable, Change::Enable),

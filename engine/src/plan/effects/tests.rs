@@ -20,12 +20,13 @@ fn a_mention_is_not_an_intention() {
         ("umount /data-old $OTHER", Unmount, disk, No),
         ("rsync -a /data/ /backup/", Unmount, disk, No),
         ("swapoff -a", Swap, None, Yes),
-        ("swapoff -a && swapon -a", Swap, None, No),
+        ("awk 'NR > 1 { print $1 }' /proc/swaps | xargs swapoff", Swap, None, Unknown),
+        ("swapon -a; systemctl status zramswap; zramctl; echo swap >> $LOG", Swap, None, No),
         ("sed -i 's/failSwapOn: true/failSwapOn: false/' /var/lib/kubelet/config.yaml", Swap, None, Yes),
         ("disable-swap.sh", Swap, None, Unknown),
         ("cat /etc/fstab; swapon --show; sysctl vm.swappiness=1; own-tool", Swap, None, No),
-        ("sed -i '/swap/d' /etc/fstab", SwapAtBoot, None, Yes),
-        ("grep swap /etc/fstab > /tmp/swap", SwapAtBoot, None, No),
+        ("sed -i '/swap/d' /etc/fstab", Disks, None, Yes),
+        ("grep swap /etc/fstab > /tmp/swap", Disks, None, No),
         ("systemctl disable --now iscsid.service", Stop, Some("iscsid"), Yes),
         ("systemctl stop iscsid; sleep 1; systemctl start iscsid", Stop, Some("iscsid"), No),
         ("systemctl restart iscsid; systemctl stop cron", Stop, Some("iscsid"), No),
@@ -55,6 +56,11 @@ fn any_unknown_binary_may_make_a_change() {
         ("sudo sh -c 'systemctl try-restart app'", Interrupt, Yes),
         ("own-tool; service app restart;", Interrupt, Yes),
         ("own-tool", Interrupt, Unknown),
+        ("fuser -km /data", Interrupt, Yes),
+        ("fuser -vm /data; kill -0 $PID", Interrupt, No),
+        ("pkill -SIGHUP nginx; kill -s HUP 1", Stop, No),
+        ("dnf versionlock add kubelet", Holds, Yes),
+        ("dnf versionlock delete kubelet", Holds, No),
         ("shutdown -c", Reboot, No),
         ("echo kubeadm upgrade apply v1.34.2", ControlPlane, No),
         ("apt-get install kubeadm=1.34.2-1.1 && kubeadm upgrade plan v1.34.2", ControlPlane, No),
@@ -102,4 +108,20 @@ fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
     ] {
         assert!(!Effects::of_line(line).only_reload(), "{line}");
     }
+}
+
+#[test]
+fn each_write_to_an_unknown_path_has_a_bounded_number_of_edits() {
+    let effects = Effects::of_line(&"cat /etc/fstab /etc/apt/sources.list >> \"$LOG\"\n".repeat(1000));
+    assert!(effects.commands().iter().all(|command| command.edits.len() == 2));
+    assert_eq!(effects.does_to(Repositories, None), Unknown);
+}
+
+#[test]
+fn endless_nesting_ends() {
+    let nested = |levels| format!("{}reboot now{}", "echo $(".repeat(levels), ")".repeat(levels));
+    assert_eq!(Effects::of_line(&nested(300)).does(Reboot), Yes);
+    assert!(!Effects::of_line(&nested(300)).is_too_deep());
+    assert!(Effects::of_line(&nested(1000)).is_too_deep());
+    assert!(Effects::of_line(r#"A='sh -c "$A"; sh -c "$A"'; sh -c "$A""#).is_too_deep());
 }

@@ -99,6 +99,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Found> {
         merge(&mut all, found);
     }
 
+    all.extend(too_deep(&cx, plan));
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(excluded_kubelets::check(&cx, plan).await);
@@ -141,6 +142,13 @@ fn context(session: Session) -> Context {
 pub fn is_inevitable(plan: &Plan, id: StepId) -> bool {
     let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
     !plan.step(id).maybe && !plan.steps[..id.0 as usize].iter().any(is_command)
+}
+
+/// Returns a finding if kup cannot read all commands of a step, because the other checks would miss what they do.
+fn too_deep(cx: &Context, plan: &Plan) -> Option<Found> {
+    let step = plan.ids().find(|id| local_files::effects(plan.step(*id), &cx.playbook_dir).is_too_deep())?;
+    let finding = nameless("its shell commands are nested too deeply to check; use variables".to_string());
+    Some(Found { step, refuses: true, finding })
 }
 
 /// Returns a finding if the plan changes a version on a node that another tool owns.
@@ -327,7 +335,7 @@ fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
     ];
     repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
     if turn.boots {
-        repairs.push((SWAP, Change::SwapAtBoot, None));
+        repairs.push((SWAP, Change::Disks, None));
     }
 
     repairs.retain(|(kind, ..)| kind.is(finding));
@@ -337,7 +345,7 @@ fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
     if turn.earlier.does_to(change, subject) == Answer::Unknown {
         note_doubt(finding, command.binary());
     } else {
-        finding.hint = Advice::from("an earlier step should fix this");
+        finding.text += "; this is only a warning, because an earlier step may fix it";
     }
     true
 }
