@@ -27,7 +27,7 @@ pub const OK: &str = "ok";
 pub struct Tested {
     /// The node. For the test before a provider replaces the nodes of a group, it is this group.
     pub node: String,
-    /// Its facts, if this is the test before its first change.
+    /// Its facts, if this is the test before its first change, or adds to that test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<Facts>,
     /// What the change has made different, unless an earlier node has shown it.
@@ -106,8 +106,7 @@ impl Notes {
             Event::NodeTested(tested) => {
                 self.shown.extend(tested.differences.iter().cloned());
                 if let Some(facts) = &tested.before {
-                    self.before
-                        .insert(tested.node.clone(), Before { facts: facts.clone(), ..Before::default() });
+                    self.before.entry(tested.node.clone()).or_default().facts = facts.clone();
                 }
             }
             Event::StepSkipped { step, .. } if plan.step(*step).maybe && plan.step(*step).is_custom() => {

@@ -39,6 +39,9 @@ pub trait NodeTests: Any + Send + Sync {
     /// Returns the node that needs a test before a step starts its work.
     fn untested_node(&self, step: StepId) -> Option<&str>;
 
+    /// Reads a node just before a step restarts its kubelet or reboots it. After a failure, the step must not begin.
+    async fn before_restart(&self, cx: &Context, step: StepId) -> Result<(), Failure>;
+
     /// Tests a node before its first change. After a failure, the change must not begin. It has its own time limit.
     async fn test_before(&self, cx: &Context, node: &str) -> Result<(), Failure>;
 

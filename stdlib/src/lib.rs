@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use runtime::action::Actions;
 
+use self::preflight::of_plan::check_restart;
+
 pub use health::servers::unasked as unasked_servers;
 pub use node_test::outcome::name_to_accept;
 
@@ -81,6 +83,7 @@ pub fn actions() -> Actions {
         os::verbs(),
         binaries::verbs(),
     ];
+    let new_tests = |run| node_test::new(run, |cx, node, boots| Box::pin(check_restart(cx, node, boots)));
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
@@ -88,7 +91,7 @@ pub fn actions() -> Actions {
         .with_background_work(Arc::new(host::background::Units))
         .with_pending_changes(Arc::new(commands::pending_changes::Records))
         .with_applications(applications::new)
-        .with_node_tests(node_test::new, Arc::new(soak::CanarySoaker))
+        .with_node_tests(new_tests, Arc::new(soak::CanarySoaker))
         .with_usual_logs(health::usual_logs::find)
 }
 

@@ -382,11 +382,7 @@ impl Executor {
             return self.send(Input::Failed(step, attempt, failure));
         }
 
-        let tests = self.node_tests.as_deref();
-        let has_test = tests.is_some_and(|tests| {
-            tests.untested_node(step).is_some() || tests.has_checkpoint(step, Moment::After)
-        });
-        let test_context = has_test.then(|| Box::new(job.cx.clone()));
+        let test_context = self.node_tests.is_some().then(|| Box::new(job.cx.clone()));
         let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
         let mut check = match drained {
             Some(node) => {

@@ -28,8 +28,8 @@ impl Executor {
         }));
     }
 
-    /// Tests the node of a step that has work, if this is its first change. The result reaches the scheduler before the answer
-    /// of the probe, so it is on disk before the change begins.
+    /// Tests the node of a step that has work, if this is its first change or a restart. The result reaches the scheduler before
+    /// the answer of the probe, so it is on disk before the change begins.
     pub(super) async fn test_before_change(
         &self,
         step: StepId,
@@ -37,6 +37,7 @@ impl Executor {
         cx: &Context,
     ) -> Result<(), Failure> {
         let Some(tests) = &self.node_tests else { return Ok(()) };
+        tests.before_restart(cx, step).await?;
         let Some(node) = tests.untested_node(step) else { return Ok(()) };
 
         let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);

@@ -322,6 +322,12 @@ fn edit(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
             {
                 text.replace(old, new)
             }
+            // The checks around a reboot read this file, so a line that is deleted or commented out must go.
+            _ if path == "/etc/fstab" && (plain.ends_with('d') || plain.ends_with("s/^/#/")) => {
+                let address = plain.trim_end_matches("s/^/#/").trim_end_matches('d').replace('\\', "");
+                let pattern = address.trim_matches(['/', '|', '#']);
+                text.split_inclusive('\n').filter(|line| !line.contains(pattern)).collect()
+            }
             _ => format!("{text}# sed\n"),
         };
     }

@@ -32,6 +32,9 @@ pub(super) async fn host(process: &Process) -> ToolResult {
         if !silent_losses::has(node, FaultKind::LostMount) {
             said.push_str("mount /var/lib/containerd xfs\n");
         }
+        if node.files.text("/etc/fstab").is_some_and(|fstab| fstab.contains(" /var/lib/containerd ")) {
+            said.push_str("at-boot /var/lib/containerd enabled\n");
+        }
         let state = if silent_losses::has(node, FaultKind::FailedService) { "failed" } else { "active" };
         let _ = writeln!(said, "service iscsid {state}");
         let _ = writeln!(said, "system swap {}", if swap::is_on(node) { "on" } else { "off" });

@@ -114,6 +114,11 @@ async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
 pub(super) fn show(process: &Process, args: &[&str]) -> Output {
     let args = Args::parse(args, &PROPERTY);
     let unit = args.words.last().map_or("", |unit| name(unit));
+    // A service that exists only because a step names it must not stop a rehearsal as a source of swap.
+    let is_installed = || process.on(|n| n.files.exists(&format!("/lib/systemd/system/{unit}.service")));
+    if !process.is_user && (unit.contains("swap") || unit.contains("zram")) && !is_installed() {
+        return success("");
+    }
     let wanted = args.list(&PROPERTY);
     let is_wanted = |line: &&str| {
         args.options.is_empty() || line.split_once('=').is_some_and(|(key, _)| wanted.contains(&key))

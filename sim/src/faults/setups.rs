@@ -17,6 +17,9 @@ use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{COPIED_KUBELET, CRICTL, OTHER_KUBEADM, UNKNOWN_PLUGIN};
 use crate::world::{FaultKind, Node, World};
 
+/// The disk that F72 loses.
+const FSTAB: &str = "/dev/sdb1 /var/lib/containerd xfs defaults 0 2\n";
+
 /// The flag of F62, and the patch that has added it.
 pub(super) const PATCHED_FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
 pub(super) const PATCH_FILE: &str = "/etc/kubernetes/patches/kube-apiserver+json.yaml";
@@ -56,6 +59,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::OtherMachine => change_machine_id,
         FaultKind::DeniedEviction => |world, node| create_pod(world, node, "kafka", &[]),
         FaultKind::Swap => |world, node| swap::turn_on(&mut world.nodes[node]),
+        FaultKind::LostMount => |world, node| world.nodes[node].files.write("/etc/fstab", FSTAB, 0o644),
         FaultKind::RemovedGate => |world, node| add_gate(&mut world.nodes[node]),
         FaultKind::OldAddon => |world, _| drop(world.store.create(objects::old_addon())),
         FaultKind::OldKey => |world, node| keyring::trust(&mut world.nodes[node], &keyring::expired_key()),
@@ -111,7 +115,6 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         | FaultKind::Firewall
         | FaultKind::BrokenRuntime
         | FaultKind::OpenFiles
-        | FaultKind::LostMount
         | FaultKind::FailedService
         | FaultKind::LostServices
         | FaultKind::WrongInterface

@@ -7,9 +7,9 @@ use engine::node_test::Facts;
 use engine::plan::effects::{self, Answer};
 
 use super::facts::{
-    self, ADDRESS, AT_BOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER, HOST_PORT, KUBELET,
-    LIMIT, MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, ROUTE,
-    RUNTIME, SERVICE, SYSTEM, TEST,
+    self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER,
+    HOST_PORT, KUBELET, LIMIT, MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY,
+    RESOURCE, ROUTE, RUNTIME, SERVICE, SYSTEM, TEST,
 };
 use super::host_paths::{HostPaths, is_within};
 use super::host_ports::START_PATIENCE;
@@ -111,7 +111,8 @@ pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &As
     }
     of(CSI_SOCKET).iter().for_each(|change| result.csi_socket(change));
     for change in of(MOUNT).iter().filter(|change| !is_mount_of_pod(change.name, before, look, paths)) {
-        result.mount(change, &look.folders, paths, asked);
+        let is_retired = is_retired(change, before, &look.facts, asked);
+        result.mount(change, &look.folders, paths, is_retired);
     }
     of(ROUTE).iter().for_each(|change| result.route(change, asked));
     of(NODE_PORT).iter().for_each(|change| result.node_port(change));
@@ -135,6 +136,19 @@ fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) 
     let outer = Path::new(mount).ancestors().nth(2).and_then(Path::to_str).unwrap_or_default();
     let is_of_container = look.container_folders.iter().any(|folder| is_within(outer, folder));
     (is_of_container && paths.stored_on(mount).is_none()) || paths.may_be_of_pod(mount)
+}
+
+/// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
+fn is_retired(mount: &Change, before: &Facts, now: &Facts, asked: &Asked) -> bool {
+    let is_named = asked.has(effects::Change::Unmount, &mount.name.replace("\\040", " "));
+    match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
+        _ if mount.now.is_some() => is_named,
+        _ if facts::get(now, AT_BOOT, mount.name) == Some("enabled") => false,
+        // A busy disk cannot be unmounted, so a step removes it from fstab, and the reboot does the rest.
+        Some(true) => is_named && facts::get(before, AT_BOOT, mount.name).is_some(),
+        Some(false) => true,
+        None => is_named,
+    }
 }
 
 impl Comparison {
@@ -316,7 +330,7 @@ impl Comparison {
         }
     }
 
-    fn mount(&mut self, change: &Change, folders: &[String], paths: &HostPaths, asked: &Asked) {
+    fn mount(&mut self, change: &Change, folders: &[String], paths: &HostPaths, is_retired: bool) {
         let path = &change.name.replace("\\040", " ");
         let is_read_only = |value: &str| value.ends_with("read-only");
         let (mut text, is_worse) = match (change.before, change.now) {
@@ -336,7 +350,7 @@ impl Comparison {
             text += &format!(", and {user} uses it");
         }
         let matters = is_worse && (has_data || user.is_some());
-        self.lose_unless(!matters || asked.has(effects::Change::Unmount, path), change, path, text, PATIENCE);
+        self.lose_unless(!matters || is_retired, change, path, text, PATIENCE);
     }
 
     fn port(&mut self, change: &Change, before: &Facts, asked: &Asked) {

@@ -27,8 +27,10 @@ pub(super) const CSI: &str = "csi";
 pub(super) const CSI_SOCKET: &str = "csi-socket";
 /// The file system of each mount.
 pub(super) const MOUNT: &str = "mount";
-/// The mount points in fstab and in mount units.
+/// The mount points in fstab and in mount units. Those that a boot is certain to mount are `enabled`.
 pub(super) const AT_BOOT: &str = "at-boot";
+/// The mounts just before the first reboot of a node that the user's steps change. Only a baseline has them.
+pub(super) const AT_REBOOT: &str = "at-reboot";
 /// The destination of each route: `static` or `dynamic`.
 pub(super) const ROUTE: &str = "route";
 /// The program that listens on each port.

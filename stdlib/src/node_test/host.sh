@@ -12,9 +12,12 @@ awk '
   $2 != "/" && $3 ~ /^(overlay|nsfs|squashfs|rpc_pipefs|fuse\.(snapfuse|fuse-overlayfs))$/ { next }
   { print "mount", $2, $3 ($4 ~ /^ro(,|$)/ ? ", read-only" : "") }
 ' /proc/1/mounts && echo mount
-awk '$1 !~ /^#/ && $2 ~ /^\// && ($4 !~ /noauto/ || $4 ~ /automount/) { sub(/\/$/, "", $2); print "at-boot", $2 }' /etc/fstab
 cat /etc/systemd/system/*.mount /usr/lib/systemd/system/*.mount /run/systemd/generator.late/*.mount 2> /dev/null |
   awk 'sub(/^Where=/, "") { print "at-boot", $0 }'
+# A later line replaces an earlier one.
+cat /etc/systemd/system/*.wants/*.mount /etc/systemd/system/*.requires/*.mount 2> /dev/null |
+  awk 'sub(/^Where=/, "") { print "at-boot", $0, "enabled" }'
+awk '$1 !~ /^#/ && $2 ~ /^\// && ($4 !~ /noauto/ || $4 ~ /automount/) { sub(/\/$/, "", $2); print "at-boot", $2, "enabled" }' /etc/fstab
 
 # Ports from 30000 on belong to Services.
 if listening=$(ss -Hltnp); then

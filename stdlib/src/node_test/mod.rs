@@ -53,32 +53,44 @@ mod turn;
 mod verdict;
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dsl::program::Kind;
 use engine::checkpoint_schedule::Schedule;
+use engine::claim::Name;
 use engine::event::Event;
 use engine::node_test::{Notes, Tested};
+use engine::plan::effects::Answer;
+use engine::plan::effects::Change::{Interrupt, Reboot};
 use engine::plan::{Plan, Step, StepId};
+use futures::future::BoxFuture;
 use runtime::applications::OnWait;
+use runtime::local_files;
 use runtime::node_tests::{Moment, NodeTests, TestedRun};
 use runtime::session::Session;
 
 use self::cluster::Checkpoints;
+use self::facts::{AT_REBOOT, MOUNT};
 use self::recent::Recent;
 use self::turn::Turn;
 use crate::verb::*;
 
+/// Fails if a node would not return from a kubelet restart, or from a boot. It belongs to a higher layer.
+type RestartCheck = for<'c> fn(&'c Context, &'c Node, bool) -> BoxFuture<'c, Result<()>>;
+
 /// Creates the tests of a run.
-pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
+pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
     let turns = turn::of_plan(&run.plan);
     let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
     let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
+    let users_steps = run.plan.steps.iter().filter(|step| step.is_custom());
     Arc::new(Tester {
         turns,
+        edited: users_steps.filter_map(|step| step.changed_node().map(str::to_string)).collect(),
+        check_restart,
         checkpoints,
         plan: run.plan,
         notes: Mutex::new(run.notes),
@@ -94,6 +106,9 @@ struct Tester {
     plan: Arc<Plan>,
     /// The nodes and the node groups that the plan tests.
     turns: HashMap<String, Turn>,
+    /// The nodes that the user's steps change. For the others, the plan's checks still hold at their restart.
+    edited: HashSet<String>,
+    check_restart: RestartCheck,
     checkpoints: Option<Checkpoints>,
     notes: Mutex<Notes>,
     may_have_pods: AtomicBool,
@@ -140,6 +155,30 @@ impl NodeTests for Tester {
             .get(node)
             .is_none_or(|before| baseline::lacks_pod(&before.facts) && !step.prepares);
         if is_tested_later && is_due { Some(node) } else { None }
+    }
+
+    async fn before_restart(&self, cx: &Context, id: StepId) -> Result<()> {
+        let step = self.plan.step(id);
+        let name = step.changed_node().filter(|name| self.edited.contains(*name));
+        let Some(node) = name.and_then(|name| cx.inventory.nodes.get(name)) else { return Ok(()) };
+        let (host, effects) = (Host::named(cx, node), local_files::effects(step, &cx.playbook_dir));
+        let boots = Name::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Answer::Yes;
+        let restarts = boots || Name::KubeletRestarted.is_in(&step.ensures);
+        // A step that does more than restart may be the repair, and so may the restart of a node that is down.
+        if !restarts || !effects.only(&[Reboot, Interrupt]) || !node.ready || !host.has_systemd() {
+            return Ok(());
+        }
+        (self.check_restart)(cx, node, boots).await?;
+
+        // Only the first reboot counts, because it may lose a mount itself.
+        let known = self.notes().before.get(&node.name).map(|before| before.facts.clone());
+        if let Some(mut facts) = known.filter(|facts| boots && facts.contains_key(MOUNT))
+            && !facts.contains_key(AT_REBOOT)
+        {
+            facts.extend(on_host::ask(&host).await?.remove(MOUNT).map(|now| (AT_REBOOT.to_string(), now)));
+            self.report(Tested { node: node.name.clone(), before: Some(facts), ..Tested::default() });
+        }
+        Ok(())
     }
 
     async fn test_before(&self, cx: &Context, name: &str) -> Result<()> {

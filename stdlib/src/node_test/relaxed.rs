@@ -70,7 +70,7 @@ fn named_facts(effects: &Effects, facts: &Facts) -> Vec<String> {
                 && let Some(command) = effects.cause(change, Some(name))
             {
                 texts.push(format!(
-                    "kup does not know what `{}` does with the {group} {name}, so the node test accepts its loss",
+                    "kup does not know what `{}` does with the {group} {name}, so the node test may accept its loss",
                     command.binary()
                 ));
             }

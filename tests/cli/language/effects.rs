@@ -19,6 +19,8 @@ fn screen(ran: Ran) -> String {
 
 #[test]
 fn only_an_unmount_excuses_a_lost_disk() {
+    // A disk that is still in fstab must return, whatever the step does.
+    let unlist = command("sed -i /sdb1/d /etc/fstab");
     for (step, exit, is_doubtful) in [
         (format!("write file \"/etc/monitor.conf\" text=\"path = {DISK}\""), 3, false),
         (
@@ -44,12 +46,12 @@ fn only_an_unmount_excuses_a_lost_disk() {
         ),
         (command(&format!("retire-disk {DISK}")), 0, true),
     ] {
-        let kup = with_step(&step)
+        let kup = with_step(&format!("{unlist}\n{step}"))
             .with("monitor.sh", format!("own-monitor {DISK}\n"))
             .with("retire.sh", "umount \"$1\"\n");
         let text = screen(kup.run("run p.kup --sim 1+1@v1.33.4 --fault F72@w1 --yes").exits(exit));
         assert_eq!(
-            text.contains(&format!("with the mount {DISK}, so the node test accepts its loss")),
+            text.contains(&format!("with the mount {DISK}, so the node test may accept its loss")),
             is_doubtful,
             "{text}"
         );
@@ -114,4 +116,14 @@ fn a_node_hook_does_not_fire_for_the_download() {
     let events = kup.run("upgrade v1.37.4 --sim 1+1@v1.36.8 --with hooks.kup --yes --json").exits(0).json();
     let count = |kind: &str| events.iter().filter(|event| event["type"] == kind).count();
     assert_eq!(count("hook_ended"), 4);
+}
+
+#[test]
+fn a_script_that_is_nested_too_deeply_is_refused() {
+    for (levels, exit) in [(300, 0), (3000, 4)] {
+        let script = format!("{}date{}\n", "echo $(".repeat(levels), ")".repeat(levels));
+        let kup = with_step("run script \"s.sh\" { allow no-undo \"a test\" }").with("s.sh", script);
+        let text = screen(kup.run("plan p.kup --sim 1+1@v1.33.4").exits(exit));
+        assert_eq!(text.contains("nested too deeply"), exit == 4, "{text}");
+    }
 }

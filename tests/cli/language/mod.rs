@@ -1,6 +1,7 @@
 //! Playbooks and extensions that users write.
 
 mod before_after;
+mod disks_and_swap;
 mod doubtful_results;
 mod effects;
 mod extensions;

@@ -137,6 +137,31 @@ fn a_change_that_the_playbook_asks_for_is_no_loss() {
 }
 
 #[test]
+fn a_disk_must_return_if_it_was_mounted_at_the_reboot_or_is_still_in_fstab() {
+    let (listed, mounted, unmounted) = ("at-boot /data enabled", "at-reboot /data xfs", "at-reboot / ext4");
+    let leaves_fstab = r"sed -i '\|/data|d' /etc/fstab";
+    for (line, before, at_reboot, now, is_lost) in [
+        ("umount /data", listed, unmounted, listed, true),
+        ("umount /data", listed, "", listed, true),
+        ("umount /data && mount LABEL=data", "", mounted, "", true),
+        ("own-check /data", "", mounted, "", true),
+        ("cp /root/fstab /etc/fstab", listed, mounted, "", true),
+        ("own-tool", "", "", "", true),
+        ("own-tool", listed, unmounted, "", false),
+        ("umount /dev/sdb1", "", unmounted, "", false),
+        (leaves_fstab, listed, mounted, "", false),
+        // The file of a disabled mount unit remains.
+        ("umount /data", listed, "", "at-boot /data", false),
+        ("mount -o remount,ro /data", listed, "", "mount /data xfs, read-only\nat-boot /data enabled", false),
+    ] {
+        let asked = Asked { effects: effects::Effects::of_line(line), ..Asked::default() };
+        let baseline = format!("mount /data xfs\n{before}\n{at_reboot}");
+        let (losses, _) = compared(&baseline, &format!("mount\n{now}"), &asked);
+        assert_eq!(!losses.is_empty(), is_lost, "{line}: {baseline}");
+    }
+}
+
+#[test]
 fn the_mounts_of_containers_never_count_but_the_disks_around_them_do() {
     let agent = json!({"volumes": [{"hostPath": {"path": "/"}}, {"hostPath": {"path": "/var/lib/docker/containers"}}]});
     let mut paths = HostPaths::default();

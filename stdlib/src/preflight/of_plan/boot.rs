@@ -67,8 +67,10 @@ pub(super) fn entries(text: &str) -> Vec<Entry> {
 
 /// Returns the command that shows how a unit starts. Its name is that of the unit.
 pub(super) fn unit(name: &str) -> Query {
-    let properties =
-        format!("LoadState,ActiveState,UnitFileState,FragmentPath,SourcePath,{}", STARTED_BY.join(","));
+    let properties = format!(
+        "LoadState,ActiveState,UnitFileState,FragmentPath,SourcePath,NeedDaemonReload,{}",
+        STARTED_BY.join(",")
+    );
     (name.to_string(), format!("systemctl show {} -p {properties}", quoted_if_needed(name)))
 }
 
@@ -167,7 +169,7 @@ fn stays_off(shown: &str) -> bool {
 }
 
 /// Reports a disk that the boot waits for in vain, and data on a disk that the boot does not mount.
-async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
+pub(super) async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
     let mounted = entries(facts.of(MOUNTS));
     // Without this list, kup cannot tell what is in use.
     if mounted.is_empty() {

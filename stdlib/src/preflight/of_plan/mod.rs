@@ -23,6 +23,7 @@ use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::node_test;
 use crate::os::holds;
+use crate::preflight::check_machines::has_swap;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
 use crate::verb::*;
@@ -307,7 +308,8 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
             configuration::check_start(&kubelet.facts, &mut findings);
             cgroup_driver::check(&kubelet, &mut findings);
         }
-        if turn.boots {
+        // Swap that is on has its own finding.
+        if turn.boots && !has_swap(&kubelet.facts) {
             swap::at_boot(cx, &mut kubelet, &mut findings).await?;
         }
     }
@@ -315,6 +317,27 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
         boot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
     }
     Ok(findings)
+}
+
+/// Fails if swap or a missing disk would keep a node from returning. The run asks this just before a restart or a reboot, because
+/// the plan cannot tell what the user's steps achieve.
+pub(crate) async fn check_restart(cx: &Context, node: &Node, boots: bool) -> Result<()> {
+    let queries = [start::queries(), boot::queries(&Host::named(cx, node), node), swap::queries()];
+    let mut kubelet = Kubelet::read(cx, node, queries.concat()).await?;
+    let mut findings = Findings::default();
+    // A step may have given the kubelet a flag that systemd does not show yet.
+    match (start::has_own_kubelet(node) && !kubelet.is_outdated(), boots) {
+        (true, true) => swap::at_boot(cx, &mut kubelet, &mut findings).await?,
+        (true, false) => start::kubelet(&kubelet, &mut findings),
+        (false, _) => {}
+    }
+    if boots {
+        boot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
+    }
+
+    // A step whose findings are all accepted would count as done, without its restart.
+    findings.named.retain(|found| !cx.accepted.contains(&found.name()));
+    if findings.named.is_empty() { Ok(()) } else { Err(Failure::of(findings.named)) }
 }
 
 /// Returns whether the plan makes a change that can repair a finding. kup cannot tell whether it succeeds, so it only warns.

@@ -6,7 +6,6 @@ use crate::components::settings::Kubelet;
 use crate::finding::SWAP;
 use crate::host::facts::{self, Facts, NamedCommand, Query};
 use crate::host::systemd;
-use crate::preflight::check_machines::has_swap;
 use crate::verb::*;
 
 /// The target through which systemd turns on all swap.
@@ -33,8 +32,7 @@ pub(super) fn is_harmless(kubelet: &Kubelet) -> bool {
 
 /// Reports swap that returns with the next boot.
 pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut Findings) -> Result<()> {
-    // Swap that is on has its own finding.
-    if is_harmless(kubelet) || has_swap(&kubelet.facts) {
+    if is_harmless(kubelet) {
         return Ok(());
     }
     let facts = &mut kubelet.facts;
@@ -104,9 +102,10 @@ async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
     let mut sources = Vec::new();
     for unit in &units {
         let shown = facts.of(unit);
-        // systemd still has the unit of a line that was removed since the last boot.
+        // Until its next reload, systemd still has the unit of a removed line, or of a file that the run has edited.
         if systemd::property(shown, "LoadState") == "loaded"
             && systemd::property(shown, "SourcePath") != FSTAB
+            && !(cx.node_tests.is_some() && systemd::property(shown, "NeedDaemonReload") == "yes")
         {
             let unit = failure::printable(unit);
             sources.push((format!("the unit {unit}"), format!("run `systemctl mask '{unit}'` on the node")));
