@@ -15,13 +15,15 @@ use engine::problem::Failure;
 use indexmap::{IndexMap, IndexSet};
 use runtime::action::Actions;
 use sim::Shape;
+use stdlib::finding::blocks_drains;
 
 use super::assumptions::Assumptions;
 use super::branches::{self, Choice};
 use super::model::Model;
 use super::pass::{Pass, Stop, Way};
 use super::witness::is_own;
-use super::{Reason, obstacle, shortened};
+use super::{Reason, shortened};
+use crate::plan::laws;
 use crate::plan::planning::Planned;
 use crate::plan::review::{CommandsByStep, Rehearsed};
 
@@ -42,7 +44,11 @@ pub(crate) fn judge(
 ) -> Rehearsed {
     // The laws are about clusters.
     let has_cluster = !planned.session.inventory.cluster.is_empty();
-    if !has_cluster || !planned.plan.steps.iter().any(changes_cluster) || obstacle(planned).is_some() {
+    // The model has none of the user's PDBs, so their blockers must not hide a failure that comes later.
+    let is_about_pdbs = |(_, failure): &(StepId, Failure)| failure.findings.iter().any(blocks_drains);
+    let is_refused = !planned.failed.blockers.iter().all(is_about_pdbs)
+        || planned.violations.iter().any(|violation| laws::forbids_run(violation.law));
+    if !has_cluster || !planned.plan.steps.iter().any(changes_cluster) || is_refused {
         return Rehearsed::default();
     }
 
