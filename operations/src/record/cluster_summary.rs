@@ -13,6 +13,7 @@ use engine::plan::Step;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use stdlib::args::{EmulationArgs, VerbArgs};
+use stdlib::preflight::of_plan::rehearsal::restarts_kubelet;
 
 use crate::one_line;
 use crate::record::node_progress::{self, NodeState};
@@ -88,8 +89,21 @@ impl ClusterSummary {
             }
         }
 
+        let mut installed = HashMap::new();
         for id in saved.plan().ids().filter(|id| saved.state().step(*id).state == StepState::Done) {
             let step = saved.plan().step(id);
+            // A user's own restart, or a reboot, also starts the kubelet that the run has installed.
+            if let Some(node) = Name::KubeletInstalled.subject_in(&step.ensures)
+                && let Some(Release::Patch(version)) = version_in(step)
+            {
+                installed.insert(node, version);
+            } else if let Some(node) = step.node.as_deref().filter(|node| installed.contains_key(node))
+                && restarts_kubelet(step, &saved.stored.playbook_dir)
+                && let Some(kubelet) = summary.kubelets.get_mut(node)
+            {
+                *kubelet = installed.remove(node);
+            }
+
             if let Some(node) = Name::Deleted.subject_in(&step.ensures) {
                 summary.forget(node, "deleted node");
             } else if let Some(node) = Name::Deleted.subject_in(&step.follows) {

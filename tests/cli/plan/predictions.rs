@@ -83,6 +83,13 @@ fn a_node_that_was_prepared_before_the_run_is_not_refused() {
 }
 
 #[test]
+fn a_users_own_restart_counts_in_the_versions_after_the_run() {
+    let kup = Kup::new().with("p.kup", upgrade("restart kubelet", "restart service \"kubelet\""));
+    kup.run("run p.kup v1.37.4 --sim 1+1@v1.36.8 --yes").exits(0);
+    kup.run("status").prints("versions after this run: control plane v1.37.4, 1 worker v1.37.4");
+}
+
+#[test]
 fn an_upgrade_that_lacks_a_part_says_so() {
     let (restart, preflight) = ("no step restarts the new kubelet", "no preflight check");
     let complete = [
