@@ -1,10 +1,5 @@
 //! Compares the verdict of a plan with its simulated run, on random clusters and for upgrades with one step dropped or moved. A
 //! ready plan finishes, and a plan that a prediction blocks stops there if a user accepts the prediction.
-//!
-//! Of the first 1,000 seeds, these still fail:
-//! - 193, 819: the plan is blocked, but the run finishes.
-//! - 560, 578, 652, 751, 991: the printed command with `bypass_pdbs` stops at pods that stay Pending.
-//! - 222, 568, 647, 675, 694, 738, 938: a second blocker appears only after the first one is lifted.
 
 use std::collections::BTreeMap;
 
@@ -100,9 +95,9 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
     let Some(plan) = planned.json().into_iter().find(|line| line["type"] == "plan") else {
         return Err(format!("there is no plan: {}", planned.stderr));
     };
-    let has_doubt = ["the run may pause", "the run may stop"]
-        .iter()
-        .any(|text| plan["warnings"].to_string().contains(text));
+    let doubts =
+        |said: &str| ["the run may pause", "the run may stop"].iter().any(|text| said.contains(text));
+    let has_doubt = doubts(&plan["warnings"].to_string());
 
     if planned.code == 0 {
         return match stop(&kup, JOB) {
@@ -137,12 +132,16 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
         return Err(format!("the run stops at another step: {failed}\n{}", planned.stderr));
     }
 
-    // The printed command must finish, unless it only accepts a finding.
+    // The printed command must finish, unless it only accepts a finding, or its own plan warns.
     let printed =
         printed_command(&kup.run(&format!("plan {JOB}")).stderr).filter(|line| !line.contains("--accept"));
     if let Some(options) = printed.as_deref().and_then(|line| line.strip_prefix("plan "))
-        && let Some(step) = stop(&new_kup(), options).filter(|_| !has_doubt)
+        && let Some(step) = stop(&new_kup(), options)
     {
+        let again = new_kup().run(&format!("plan {options}"));
+        if again.code == 0 && doubts(&again.stdout) {
+            return Ok("blocked by a prediction, and stopped there; its printed command warned, and stopped");
+        }
         return Err(format!("`kup run {options}` stops: {step}"));
     }
     Ok("blocked by a prediction, and stopped there")

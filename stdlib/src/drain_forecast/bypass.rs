@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::cluster::Cluster;
 use super::ids::{BudgetId, PodId};
-use super::timeline::Seen;
-use super::{DrainStep, Impact, Turn};
+use super::timeline::{BlockedPods, Seen};
+use super::{DrainStep, Impact, Pace, Turn};
 
 /// A PDB that does not protect its pods in a run.
 #[derive(Clone, Debug)]
@@ -68,17 +68,37 @@ impl Cluster {
             return Vec::new();
         }
 
+        // The deleted pods start on other nodes than the evicted ones would, so further PDBs can block then.
         let mut all = self.bypassed_by(&seen.turns);
-        for blocked in &seen.blocked {
-            let [id] = blocked.budgets[..] else { continue };
-            let budget = &self.budgets[id];
-            // Nothing else helps with the PDB of an operator whose second pod never finds a node.
-            let pending = if budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
-            let is_healthy = budget.healthy + pending >= budget.expected && blocked.webhook.is_none();
-            if (budget.never.is_some() || blocked.lacks_room) && is_healthy && budget.may_be_bypassed() {
-                all.insert(id);
+        let mut blocked = seen.blocked.clone();
+        loop {
+            let known = all.len();
+            all.extend(blocked.iter().filter_map(|pods| self.needs_bypass(pods)));
+            let names = Vec::from_iter(all.iter().map(|id| self.budgets[*id].to_string()));
+            if all.len() == known {
+                return names;
             }
+
+            let mut turns = seen.turns.clone();
+            for drain in turns.iter_mut().filter_map(|turn| turn.drain.as_mut()) {
+                drain.bypass_pdbs = Some(names.clone());
+            }
+            let mut cluster = self.clone();
+            cluster.expect_bypass(&turns);
+            blocked = [Pace::Usual, Pace::Fast]
+                .into_iter()
+                .flat_map(|pace| cluster.play_at(&turns, pace).blocked)
+                .collect();
         }
-        all.into_iter().map(|id| self.budgets[id].to_string()).collect()
+    }
+
+    fn needs_bypass(&self, blocked: &BlockedPods) -> Option<BudgetId> {
+        let [id] = blocked.budgets[..] else { return None };
+        let budget = &self.budgets[id];
+        // Nothing else helps with the PDB of an operator whose second pod never finds a node.
+        let pending = if budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
+        let is_healthy = budget.healthy + pending >= budget.expected && blocked.webhook.is_none();
+        ((budget.never.is_some() || blocked.lacks_room) && is_healthy && budget.may_be_bypassed())
+            .then_some(id)
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     };
     trial.try_uncordon();
     trial.try_surge();
-    let bypassed = cluster.bypass_proposal(&trial.seen);
+    let bypassed = trial.cluster.bypass_proposal(&trial.seen);
 
     // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
     let mut blocked = seen.blocked.clone();

@@ -166,6 +166,18 @@ impl Placement {
         self.node_sets[demand.node_set].len() < 2
     }
 
+    /// Returns whether the free room is so small that a running pod could lose its place if the other pods were shuffled.
+    pub(super) fn is_tight(&self, demand: &Demand) -> bool {
+        let nodes = &self.node_sets[demand.node_set];
+        demand.resources.iter().any(|(resource, amount)| {
+            let free =
+                nodes.iter().map(|node| self.nodes[*node].free[*resource]).fold(0, i64::saturating_add);
+            let is_slot =
+                self.resources[*resource] == PODS || self.resources[*resource].starts_with(HOST_PORT);
+            !is_slot && free < amount * (nodes.len() as i64 - 1)
+        })
+    }
+
     /// Returns whether a pod may use any node other than this one.
     pub(super) fn fits_elsewhere(&self, demand: &Demand, node: Option<NodeId>) -> bool {
         self.node_sets[demand.node_set].iter().any(|other| Some(*other) != node)

@@ -50,6 +50,8 @@ pub struct Timeline {
     created: Vec<PodId>,
     /// The new pods for which no node has room.
     unschedulable: Vec<PodId>,
+    /// The workloads whose new pods have waited for room, each with one such pod and its old node.
+    without_room: BTreeMap<AppId, (PodId, NodeId)>,
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<PodId>,
     /// The steps that wait for pods, by their node.
@@ -429,6 +431,7 @@ impl Timeline {
             self.pass_until(at);
         }
 
+        self.note_tight_fits();
         self.seen.drains = self.conclude_drains();
         for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {
             seen.lasts += app.lowest_since.map_or(0, |since| self.now - since);

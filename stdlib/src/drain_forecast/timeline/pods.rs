@@ -1,8 +1,8 @@
 //! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
-use super::{Change, Drain, Eviction, NewPod, Timeline};
-use crate::drain_forecast::DrainVerdict;
+use super::{Change, Drain, Eviction, NewPod, Pause, Timeline};
 use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
+use crate::drain_forecast::{DrainVerdict, Pace};
 
 impl Timeline {
     /// Evicts a pod from a node. `successor` is the node of a new pod that takes over before this one ends. `answering` are the
@@ -97,7 +97,11 @@ impl Timeline {
         state.is_out = !state.comes_back;
         self.due.append(&mut self.awaiting_room);
 
-        for pod in self.take_unschedulable() {
+        let mut waiting = self.take_unschedulable();
+        if self.pace == Pace::Fast {
+            self.sort_by_luck(&mut waiting);
+        }
+        for pod in waiting {
             if self.cluster.placement.fits(&self.cluster.pods[pod].demand, node) {
                 self.start(pod, node);
             } else {
@@ -143,13 +147,30 @@ impl Timeline {
 
     fn place_created(&mut self) {
         let mut created = std::mem::take(&mut self.created);
-        // If there is too little room, it is uncertain who gets it. So the pods of budgets come last.
-        created.sort_by_key(|pod| !self.cluster.pods[*pod].budgets.is_empty());
+        self.sort_by_luck(&mut created);
 
         for pod in created {
             if !self.place(pod) {
                 self.note_waiting(pod);
                 self.app_changed(self.cluster.pods[pod].app);
+            }
+        }
+    }
+
+    /// If there is too little room, chance decides who gets it. So the pods of PDBs come first at one pace, and otherwise last.
+    fn sort_by_luck(&self, pods: &mut [PodId]) {
+        pods.sort_by_key(|pod| self.cluster.pods[*pod].budgets.is_empty() == (self.pace == Pace::Fast));
+    }
+
+    /// Notes a possible pause for the workloads that have competed for room. In another order, the scheduler can leave gaps
+    /// that are too small for their last pod.
+    pub(super) fn note_tight_fits(&mut self) {
+        let has_rival = self.without_room.len() > 1;
+        for (app, (pod, node)) in std::mem::take(&mut self.without_room) {
+            let is_known = self.seen.pauses.keys().any(|(other, _)| *other == app);
+            let is_tight = self.cluster.placement.is_tight(&self.cluster.pods[pod].demand);
+            if has_rival && is_tight && !is_known && self.cluster.apps[app].is_awaited {
+                self.note_pause(app, Pause::Displaced, node);
             }
         }
     }
@@ -183,8 +204,9 @@ impl Timeline {
         };
         let app = self.cluster.pods[pod].app;
 
-        if self.records[record].comes_back && self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand)
-        {
+        if !self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand) {
+            self.without_room.insert(app, (pod, self.records[record].node));
+        } else if self.records[record].comes_back {
             self.seen.apps[app].until_back = true;
         }
         if self.note_shortage(record, app).why.is_empty() {
