@@ -10,7 +10,7 @@ use crate::claim::Name;
 use crate::event::Event;
 use crate::harm::{Measured, Reading};
 use crate::plan::{Plan, StepId};
-use crate::workload_history::{Changes, History};
+use crate::workload_history::{ChangeTime, Changes, History};
 
 /// The kind of finding for something that has not recovered from a drain.
 pub const NOT_RECOVERED: &str = "not-recovered";
@@ -234,6 +234,12 @@ pub struct Noted {
     /// The workloads whose history has changed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub history: BTreeMap<String, History>,
+    /// The revisions of all workloads before the run's first change.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub revisions: BTreeMap<String, Vec<String>>,
+    /// When the run has changed the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changed: Option<ChangeTime>,
 }
 
 /// All notes of a run. A workload or an object has the name `NAMESPACE/KIND/NAME`.
@@ -271,6 +277,8 @@ pub struct Notes {
     pub traffic: BTreeMap<String, Traffic>,
     /// The workloads that have had an incident.
     pub history: BTreeMap<String, History>,
+    /// The revisions of all workloads before the run's first change.
+    pub revisions: BTreeMap<String, Vec<String>>,
     /// The changes that the run has made.
     pub changes: Changes,
 }
@@ -308,6 +316,7 @@ impl Notes {
                 self.counts.extend(noted.counts.clone());
                 self.objects.extend(noted.objects.clone());
                 self.history.extend(noted.history.clone());
+                self.revisions.extend(noted.revisions.clone());
                 if let Some(baseline) = &noted.baseline {
                     self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
                 }

@@ -225,10 +225,13 @@ impl Harm {
         all
     }
 
-    /// Returns how often each workload has restarted that was stable before. A single crash on an unchanged node is left out.
+    /// Returns how often each workload has restarted, other than by habit. A single crash on an unchanged node is left out.
     pub fn crashes(&self) -> IndexMap<&str, u32> {
         let mut all = IndexMap::new();
-        for (name, history) in self.history.iter().filter(|(_, one)| one.flapping.is_empty()) {
+        // Older versions also recorded the exits of an old crash loop, and no habits.
+        for (name, history) in
+            self.history.iter().filter(|(_, one)| one.flapping.is_empty() || !one.habits.is_empty())
+        {
             let all_pods = history.crashes.values();
             for crashes in all_pods.filter(|one| one.on_changed_node || one.in_outage || one.count > 1) {
                 *all.entry(name.as_str()).or_default() += crashes.restarts.max(crashes.count);

@@ -15,15 +15,27 @@ use crate::plan::{Plan, StepId, service};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct History {
-    /// The pods that were crashing repeatedly before the run's first change.
+    /// The pods that were exiting regularly before the run's first change, and their successors.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub flapping: BTreeSet<String>,
-    /// Whether a container had exited with 0 before the run, as a CI runner does after each job.
+    /// How these pods exited, each way with its shortest uptime in seconds.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub habits: BTreeMap<ExitKind, u64>,
+    /// Whether most of its pods had a habit, so that any pod may have it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_habit_shared: bool,
+    /// Whether its containers regularly exited with 0 before the run, as a CI runner does after each job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub completes: bool,
     /// The revision that someone else is rolling out, until one of its pods has proven that it works.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<String>,
+    /// For how many seconds a pod of this revision has stayed Ready.
+    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    pub proven: u64,
+    /// Whether it has exited on an unchanged node while the run had taken the API or another workload down.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_client: bool,
     /// How many pods something else has evicted since the workload was last complete.
     #[serde(skip_serializing_if = "crate::omitted::omits")]
     pub evicted: u32,
@@ -42,6 +54,30 @@ impl History {
     }
 }
 
+/// How a container has exited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExitKind {
+    /// With code 0. Many programs do this when their liveness probe kills them.
+    Success,
+    /// It has exceeded its memory limit.
+    OutOfMemory,
+    /// The runtime has lost it, as in a reboot.
+    Lost,
+    /// In any other way.
+    #[default]
+    Error,
+}
+
+/// When the run has changed a node, in seconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeTime {
+    /// The start of the first change.
+    pub began: i64,
+    /// The node's return to service.
+    pub ended: i64,
+}
+
 /// The crashes of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -50,7 +86,7 @@ pub struct Crashes {
     pub node: String,
     /// Whether kup had changed this node.
     pub on_changed_node: bool,
-    /// How often it has crashed in a row. Exits during an outage do not count.
+    /// How often it has crashed in a row. Exits that may have another cause, such as an outage, do not count.
     pub count: u32,
     /// How often its kubelet has restarted it during the run.
     #[serde(skip_serializing_if = "crate::omitted::omits")]
@@ -58,10 +94,19 @@ pub struct Crashes {
     /// Whether it has exited while the run had taken another workload down.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_outage: bool,
-    /// When it last crashed, in seconds since the Unix epoch.
+    /// Whether it belongs to a rollout that kup did not start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub in_rollout: bool,
+    /// When it first crashed, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    pub since: i64,
+    /// When it last crashed.
     pub at: i64,
     /// How many seconds it had run by then.
     pub uptime: u64,
+    /// How many of them came after the change of its node, if it is older than that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub survived: Option<u64>,
     /// The container, its exit code and the reason.
     pub exit: String,
 }
@@ -118,6 +163,8 @@ pub struct Changes {
     pub changing: BTreeSet<String>,
     /// The nodes that have returned to service after a change.
     pub changed: BTreeSet<String>,
+    /// When it has changed them, if it was watching the pods.
+    pub times: BTreeMap<String, ChangeTime>,
     /// Whether it has upgraded an API server, which can break a pod on any node.
     pub has_new_server: bool,
     /// Whether it replaces nodes with new ones.
@@ -146,6 +193,7 @@ impl Changes {
             Event::ScopeClosed { scope } => self.finish(plan.node_of(*scope)),
             Event::ApplicationsNoted(noted) => {
                 self.drained.extend(noted.before.iter().flat_map(|note| note.takes.keys().cloned()));
+                self.times.extend(noted.changed.map(|time| (noted.node.clone(), time)));
             }
             Event::StepFailed { failure, .. } => {
                 self.failed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));

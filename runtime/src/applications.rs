@@ -43,8 +43,8 @@ pub trait Applications: Any + Send + Sync {
         waiting: OnWait<'_>,
     ) -> Result<(), Failure>;
 
-    /// Waits before a step disrupts a node, as long as a workload that works there may be crashing on another one.
-    async fn await_stability(&self, node: &str, waiting: OnWait<'_>) -> Result<(), Failure>;
+    /// Waits before a step changes a node, as long as a workload may be crashing on another one.
+    async fn await_stability(&self, node: &str, disrupts: bool, waiting: OnWait<'_>) -> Result<(), Failure>;
 
     /// Waits until the applications of a node have recovered, after a rollback has undone its drain.
     async fn await_recovery(&self, node: &str, waiting: OnWait<'_>) -> Result<(), Failure>;

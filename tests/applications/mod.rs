@@ -32,6 +32,7 @@ mod predicted_pauses;
 mod probes;
 mod random_predictions;
 mod random_shapes;
+mod random_timelines;
 mod recovery;
 mod rights;
 mod rounds;

@@ -108,16 +108,17 @@ fn exit(world: &mut World, code: u32) {
 
 #[tokio::test(start_paused = true)]
 async fn exits_by_design_and_resizes_are_no_crashes() {
-    for (has_completed, is_resized, code, outcome) in [
-        (true, false, 0, Outcome::Done),
-        (true, false, 1, Outcome::Paused),
-        (false, false, 0, Outcome::Paused),
-        (false, true, 143, Outcome::Done),
+    for (jobs, is_resized, code, outcome) in [
+        (5, false, 0, Outcome::Done),
+        (5, false, 1, Outcome::Paused),
+        (1, false, 0, Outcome::Paused),
+        (0, false, 0, Outcome::Paused),
+        (0, true, 143, Outcome::Done),
     ] {
         let workloads =
             [r#"name = "runner", replicas = 3"#, r#"name = "slow", replicas = 6, startup = "1m""#];
         let trial = Trial::new(&shape(3, &workloads)).await;
-        if has_completed {
+        for _ in 0..jobs {
             trial.world(|world| exit(world, 0));
             tokio::time::sleep(Duration::from_secs(60)).await;
         }

@@ -218,6 +218,8 @@ pub(crate) struct SimulatedRun {
     pub(crate) run: &'static str,
     /// Whether the run measures which applications are down, as the command does.
     pub(crate) measures: bool,
+    /// Whether a user is present, who approves everything. Otherwise the run pauses at an approval.
+    pub(crate) is_attended: bool,
     limit: ChangeLimit,
     /// The time of the cluster at which a process has last begun to drive the run.
     driven_since: Mutex<Duration>,
@@ -293,6 +295,7 @@ impl SimulatedRun {
             },
             run,
             measures: false,
+            is_attended: true,
             limit,
             driven_since: Mutex::default(),
             writes: Arc::default(),
@@ -385,9 +388,14 @@ impl SimulatedRun {
         let lock = Lock::acquire(&self.ports, store.root(), cluster, self.run, who).await.unwrap();
         let (people, inputs) = mpsc::channel(8);
         people.send(wanted).await.unwrap();
-        // A user is present and approves everything.
-        scheduler.set_attended();
-        let mut told = |_, event: &Event| agree(event, &people);
+        if self.is_attended {
+            scheduler.set_attended();
+        }
+        let mut told = |_, event: &Event| {
+            if self.is_attended {
+                agree(event, &people);
+            }
+        };
         let actions = operations::library::actions();
         let run = Run {
             scheduler,

@@ -73,14 +73,20 @@ impl Executor {
         job.check().await
     }
 
-    /// Delays a step that disrupts its node, while the change of an earlier node may have broken a workload.
+    /// Delays a step that changes its node, while the change of an earlier node may have broken a workload.
     pub(super) async fn await_stability(&self, id: StepId, attempt: u32) -> Result<(), Failure> {
         let step = self.plan.step(id);
         let (Some(applications), Some(node)) = (&self.applications, &step.node) else { return Ok(()) };
-        if step.effect != dsl::program::Effect::DisruptsNode || !step.changes() || step.drains() {
+        let disrupts = step.effect == dsl::program::Effect::DisruptsNode;
+        if !step.changes()
+            || step.drains()
+            || !(disrupts || (step.changed_node().is_some() && !step.prepares))
+        {
             return Ok(());
         }
-        applications.await_stability(node, &|reason| self.send(Input::Waiting(id, attempt, reason))).await
+        applications
+            .await_stability(node, disrupts, &|reason| self.send(Input::Waiting(id, attempt, reason)))
+            .await
     }
 
     /// Waits for the applications of a node after a rollback has undone its drain.

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use engine::workload_history::ExitKind;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -39,10 +40,7 @@ pub(crate) struct Exit {
     pub(crate) uptime: u64,
     pub(crate) running_since: Option<i64>,
     pub(crate) pod_created: i64,
-    /// Whether the runtime has lost the container, as in a reboot.
-    pub(crate) is_reboot: bool,
-    pub(crate) is_success: bool,
-    pub(crate) is_out_of_memory: bool,
+    pub(crate) kind: ExitKind,
     pub(crate) text: String,
 }
 
@@ -83,17 +81,13 @@ fn exit_of(container: &Json) -> Option<Exit> {
 
     // The kubelet counts a restart only when the container runs again.
     let count = container["restartCount"].as_u64().unwrap_or(0) as u32 + u32::from(running_since.is_none());
-    Some(Exit {
-        at,
-        count,
-        uptime,
-        running_since,
-        pod_created: 0,
-        is_out_of_memory: reason == "OOMKilled",
-        is_reboot: matches!(reason, "Unknown" | "ContainerStatusUnknown"),
-        is_success: end["exitCode"] == 0,
-        text,
-    })
+    let kind = match reason {
+        "OOMKilled" => ExitKind::OutOfMemory,
+        "Unknown" | "ContainerStatusUnknown" => ExitKind::Lost,
+        _ if end["exitCode"] == 0 => ExitKind::Success,
+        _ => ExitKind::Error,
+    };
+    Some(Exit { at, count, uptime, running_since, pod_created: 0, kind, text })
 }
 
 fn seconds(time: &Json) -> Option<i64> {

@@ -128,7 +128,15 @@ impl Applications for Drains {
         let (plan, history) = (&self.watch.plan, &self.informer.history);
         let mut state = self.watch.state();
         let had_begun = state.notes.changes.has_begun;
+        let changing = state.notes.changes.changing.clone();
         self.watch.apply(&mut state, event);
+        for node in changing
+            .into_iter()
+            .filter(|node| !state.notes.changes.changing.contains(node))
+            .collect::<Vec<_>>()
+        {
+            history.note_return(&mut state, node);
+        }
 
         // The run may have waited days for its window.
         if !had_begun && state.notes.changes.has_begun && state.has_listed {
@@ -172,7 +180,11 @@ impl Applications for Drains {
         wait_until_ready(&self.watch, node, waiting, || self.pre_cordon.check(cx, node, step, waiting)).await
     }
 
-    async fn await_stability(&self, node: &str, waiting: OnWait<'_>) -> Result<()> {
+    async fn await_stability(&self, node: &str, disrupts: bool, waiting: OnWait<'_>) -> Result<()> {
+        // A node that is half changed is better back in service.
+        if !disrupts && self.watch.state().notes.changes.changing.contains(node) {
+            return Ok(());
+        }
         health::crashes::protect_good_pods(&self.watch, node, waiting).await
     }
 

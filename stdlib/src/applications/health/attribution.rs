@@ -4,8 +4,9 @@
 use engine::workload_history::Cause;
 
 use super::Unrelated;
+use super::stability::hold_after;
 use crate::applications::prelude::*;
-use crate::applications::watch::pod_cache::{Pod, SETTLE};
+use crate::applications::watch::pod_cache::{PROVEN, Pod, SETTLE};
 
 /// Returns the pods that a workload lacks through no fault of the run.
 pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Option<Unrelated> {
@@ -22,14 +23,14 @@ pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Opti
         state.pods.of(index).filter(|pod| !pod.is_leaving && history.flapping.contains(&*pod.name));
     let mut flapping = history.flapping.len().saturating_sub(original.count());
     let mut evicted = history.evicted;
-    let rollout = unproven_revision(state, index, now);
+    let proven = revision_uptime(state, index, now);
 
     let mut causes = Vec::new();
     let mut others = 0;
     for pod in state.pods.of(index).filter(|pod| !pod.is_leaving) {
         if pod.is_steady(workload.settle(), now) {
             others += 1;
-        } else if let Some(cause) = own_cause(state, pod, rollout, now) {
+        } else if let Some(cause) = own_cause(state, pod, proven, now) {
             causes.push(cause);
         } else if flapping > 0 && pod.can_run() {
             flapping -= 1;
@@ -54,10 +55,11 @@ pub(crate) fn without_unrelated(state: &State, index: WorkloadId, needed: u32, n
 
 /// Returns whether the run is not at fault if this pod fails.
 pub(crate) fn is_unrelated(state: &State, pod: &Pod, now: Duration) -> bool {
-    own_cause(state, pod, unproven_revision(state, pod.workload, now), now).is_some()
+    own_cause(state, pod, revision_uptime(state, pod.workload, now), now).is_some()
 }
 
-fn own_cause(state: &State, pod: &Pod, rollout: Option<usize>, now: Duration) -> Option<Cause> {
+/// `proven` is the result of [`revision_uptime`].
+fn own_cause(state: &State, pod: &Pod, proven: Duration, now: Duration) -> Option<Cause> {
     let name = state.pods.name(pod.workload);
     if state.pods.workloads[pod.workload].history.flapping.contains(&*pod.name) && pod.can_run() {
         return Some(Cause::Flapping);
@@ -65,7 +67,8 @@ fn own_cause(state: &State, pod: &Pod, rollout: Option<usize>, now: Duration) ->
     if pod.exit.is_some() && has_accepted_crashes(state, pod.workload) {
         return Some(Cause::Accepted);
     }
-    if rollout.is_some() && pod.revision == rollout && !fails_only_here(state, pod, now) {
+    let needed = pod.exit.as_ref().map_or(PROVEN, |exit| hold_after(exit.uptime).max(PROVEN));
+    if is_in_rollout(state, pod) && proven < needed && !fails_only_here(state, pod, now) {
         return Some(Cause::Rollout);
     }
     let is_untouched = !state.is_on_touched_node(pod) && !may_have_evicted(state, name);
@@ -73,7 +76,7 @@ fn own_cause(state: &State, pod: &Pod, rollout: Option<usize>, now: Duration) ->
 }
 
 /// A crash loop has no fixed number of ready pods that a user could accept.
-fn has_accepted_crashes(state: &State, index: WorkloadId) -> bool {
+pub(super) fn has_accepted_crashes(state: &State, index: WorkloadId) -> bool {
     state.pods.workloads[index].history.crashes.values().any(|crashes| crashes.count > 1)
         && state.notes.before_accepting.contains_key(state.pods.name(index))
 }
@@ -88,12 +91,15 @@ fn fails_only_here(state: &State, pod: &Pod, now: Duration) -> bool {
         })
 }
 
-/// Returns the revision that someone else is rolling out, unless it is known to work.
-fn unproven_revision(state: &State, index: WorkloadId, now: Duration) -> Option<usize> {
-    let revision = state.pods.workloads[index].rolling_revision()?;
-    let is_proven =
-        state.pods.of(index).any(|pod| pod.revision == Some(revision) && pod.proves_revision(now));
-    if is_proven { None } else { Some(revision) }
+/// Returns whether a pod has the revision that someone else is rolling out.
+pub(super) fn is_in_rollout(state: &State, pod: &Pod) -> bool {
+    pod.revision.is_some() && pod.revision == state.pods.workloads[pod.workload].rolling_revision()
+}
+
+/// Returns the longest time for which a pod of that revision has stayed Ready.
+pub(super) fn revision_uptime(state: &State, index: WorkloadId, now: Duration) -> Duration {
+    let uptimes = state.pods.of(index).filter(|pod| is_in_rollout(state, pod)).map(|pod| pod.uptime(now));
+    uptimes.fold(Duration::from_secs(state.pods.workloads[index].history.proven), Duration::max)
 }
 
 /// Returns whether the run itself may have edited a workload. An upgrade replaces the system's add-ons, and a user's command

@@ -3,9 +3,10 @@
 use engine::plan;
 use engine::workload_history::Crashes;
 
-use super::evidence::{LONGEST_HOLD, hold, open_crashes, watched_evidence};
+use super::evidence::watched_evidence;
 use super::history::{RECORD, Unresolved};
-use super::{Health, judge};
+use super::stability::{USUAL_HOLD, hold, judge_pod, stability, worst_crash};
+use super::{Health, Stability, judge};
 use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::Obstacle;
 use crate::applications::wait::{Readiness, stale_cache, wait_until_ready};
@@ -28,7 +29,7 @@ fn crashed_workloads(state: &State, now: Duration) -> Vec<WorkloadId> {
         return Vec::new();
     }
     let known = state.notes.history.keys().filter_map(|name| state.pods.id_of(name));
-    known.filter(|index| !open_crashes(state, *index, now).is_empty()).collect()
+    known.filter(|index| stability(state, *index, now) >= Stability::Unproven).collect()
 }
 
 /// Judges only the crashes of a workload, whichever pods it lacks.
@@ -39,7 +40,10 @@ fn judge_crashes(state: &State, index: WorkloadId, now: Duration) -> Health {
 }
 
 fn crashes_on(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
-    open_crashes(state, index, now).iter().any(|(_, crashes)| crashes.on_changed_node && crashes.node == node)
+    let mut all = state.pods.workloads[index].history.crashes.iter();
+    all.any(|(name, one)| {
+        one.on_changed_node && one.node == node && judge_pod(state, index, name, one, now) > Stability::Stable
+    })
 }
 
 /// Returns the first of some workloads that must still prove that it stays up.
@@ -57,7 +61,8 @@ pub(crate) fn suspect(
     let reason =
         Reason::from(format!("{} crashed on {}, and must stay up for {time}", title(name), crashes.node));
     let obstacle = Obstacle::other(name, reason.because(crashes.exit.clone()));
-    Some(Obstacle { limit: LONGEST_BACKOFF + LONGEST_HOLD, ..obstacle })
+    // The verdict can need an exit in an outage, and two crashes.
+    Some(Obstacle { limit: 3 * (LONGEST_BACKOFF + hold(crashes)), ..obstacle })
 }
 
 /// Returns a suspect workload that holds up the drain of a node. With `only`, other workloads do not count.
@@ -68,16 +73,16 @@ pub(crate) fn held_on(
     now: Duration,
 ) -> Option<Obstacle> {
     // The clients of a workload that needs this node recover only after its drain.
-    let needs_node = only.is_none() && state.outages.need_node(&state.pods, node);
+    let needs_node = state.outages.need_node(&state.pods, node);
     let is_held = |index: WorkloadId| {
-        let only_waits = needs_node && !state.pods.workloads[index].history.has_crashed();
-        only.is_none_or(|only| only == index) && !crashes_on(state, index, node, now) && !only_waits
+        let may_go_on = needs_node && (only.is_none() || !state.pods.workloads[index].history.has_crashed());
+        only.is_none_or(|only| only == index) && !crashes_on(state, index, node, now) && !may_go_on
     };
     suspect(state, is_held, now)
 }
 
-/// Waits before a node is disrupted, until the suspect workloads that still work on it have stayed up. No drain evicts the pod of
-/// a DaemonSet, so nothing else protects it.
+/// Waits before a node is changed, until the suspect workloads have stayed up. The node can have their last good pods, or be the
+/// only place to which they can return.
 pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait<'_>) -> Result<()> {
     let has_crashes = watch.state().notes.history.values().any(|history| !history.crashes.is_empty());
     if !has_crashes || watch.settings.only_warns_at(node) {
@@ -87,11 +92,11 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
     watch.await_first_list().await;
     let obstacle = || {
         let (state, now) = (watch.state(), watch.now());
-        let is_good = |pod: &&Pod| {
-            pod.ready_since.is_some() && (pod.exit.is_none() || pod.is_steady(LONGEST_HOLD, now))
-        };
+        let is_good =
+            |pod: &&Pod| pod.ready_since.is_some() && (pod.exit.is_none() || pod.is_steady(USUAL_HOLD, now));
         let is_held = |index| {
-            state.pods.on(node).filter(is_good).any(|pod| pod.workload == index)
+            let has_good_pod = state.pods.on(node).filter(is_good).any(|pod| pod.workload == index);
+            (has_good_pod || state.pods.workloads[index].history.has_crashed())
                 && !crashes_on(&state, index, node, now)
         };
         // The step may be what brings the API back.
@@ -103,16 +108,16 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
 
     let check = || async {
         refuse_crashes_beside(watch, node).await?;
-        Ok(obstacle().map_or(Readiness::Ready, Readiness::Blocked))
+        // Only the node's return ends the outage of a workload that needs it.
+        let obstacle = obstacle();
+        let state = watch.state();
+        Ok(obstacle
+            .filter(|_| !state.outages.need_node(&state.pods, node))
+            .map_or(Readiness::Ready, Readiness::Blocked))
     };
     wait_until_ready(watch, node, waiting, check).await?;
     waiting(Reason::default());
     Ok(())
-}
-
-fn worst_crash(state: &State, index: WorkloadId, now: Duration) -> Option<(&str, &Crashes)> {
-    let open = open_crashes(state, index, now).into_iter();
-    open.max_by_key(|(_, crashes)| (crashes.count > 1, crashes.on_changed_node, crashes.at))
 }
 
 /// Describes the restarts of a workload on changed or on unchanged nodes.

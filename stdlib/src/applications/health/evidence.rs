@@ -1,23 +1,12 @@
 //! Collects the facts about one workload that the drain rules and the health verdict need.
 
-use engine::workload_history::{Cause, Crashes};
-
+use super::Evidence;
 use super::attribution::{unrelated, without_unrelated};
 use super::listed::Listed;
-use super::{Evidence, Stability};
+use super::stability::stability;
 use crate::applications::prelude::*;
 use crate::applications::rules::Counts;
 use crate::workload::has_equal_pods;
-
-/// The bounds of the time that a pod must stay up after a crash.
-pub(crate) const SHORTEST_HOLD: Duration = Duration::from_secs(60);
-pub(crate) const LONGEST_HOLD: Duration = Duration::from_secs(5 * 60);
-
-/// Returns how long a pod must stay up after a crash: long enough to see the same crash again, if that is possible.
-pub(crate) fn hold(crashes: &Crashes) -> Duration {
-    let uptime = Duration::from_secs(crashes.uptime);
-    if uptime > LONGEST_HOLD { SHORTEST_HOLD } else { (2 * uptime).clamp(SHORTEST_HOLD, LONGEST_HOLD) }
-}
 
 impl Listed {
     /// Returns the evidence for a comparison with an earlier size. A run without a watch knows only the numbers.
@@ -98,46 +87,6 @@ fn common_evidence(state: &State, name: &str, before: Count, count: Count, now: 
         evidence.stability = stability(state, index, now);
     }
     evidence
-}
-
-fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
-    let workload = &state.pods.workloads[index];
-    let open = open_crashes(state, index, now);
-    let flapping = workload.history.flapping.len();
-
-    // After a resume, the user may have fixed the cause. So only a new crash stops the run again.
-    let repeating = open.iter().filter(|(_, crashes)| crashes.count > 1).count();
-    if repeating > flapping && workload.has_crashed_again {
-        return Stability::Repeating;
-    }
-
-    // In a large cluster, some pod on an unchanged node is always restarting. But restarts in an outage must end with it.
-    let has_restarted = matches!(workload.history.unrelated, Some(Cause::ApiOutage | Cause::WorkloadOutage));
-    let suspects =
-        open.iter().filter(|(_, one)| one.on_changed_node || one.in_outage || one.count > 1 || has_restarted);
-    if suspects.count() > flapping { Stability::Unproven } else { Stability::Stable }
-}
-
-/// Returns the crashed pods that the run may have broken, unless they have stayed up since.
-pub(crate) fn open_crashes(state: &State, index: WorkloadId, now: Duration) -> Vec<(&str, &Crashes)> {
-    let history = &state.pods.workloads[index].history;
-    let mut open = Vec::new();
-    for (name, crashes) in &history.crashes {
-        let may_be_ours = crashes.on_changed_node || crashes.in_outage || state.notes.changes.has_new_server;
-        if !may_be_ours || state.notes.left_out_nodes.contains(&crashes.node) {
-            continue;
-        }
-
-        // If the pod is gone, another one on a changed node must show that the workload can run there.
-        let mut witnesses = Vec::from_iter(state.pods.of(index).filter(|pod| &*pod.name == name));
-        if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() {
-            witnesses.extend(state.pods.of(index).filter(|pod| state.is_on_changed_node(pod)));
-        }
-        if !witnesses.is_empty() && !witnesses.iter().any(|pod| pod.is_steady(hold(crashes), now)) {
-            open.push((name.as_str(), crashes));
-        }
-    }
-    open
 }
 
 /// Returns how many missing pods of a workload belong to nodes that are left out.

@@ -1,11 +1,15 @@
 //! Turns the changes of pods into the history of their workloads, and writes it to the journal.
 
 use engine::plan::service;
-use engine::workload_history::{Cause, Crashes, History};
+use engine::workload_history::{Cause, ChangeTime, Crashes, ExitKind, History};
 use serde::Serialize;
 
-use super::attribution::{is_unrelated, may_have_edited, may_have_evicted, may_have_preempted, unrelated};
-use super::evidence::{LONGEST_HOLD, SHORTEST_HOLD, open_crashes};
+use super::Stability;
+use super::attribution::{
+    has_accepted_crashes, is_in_rollout, may_have_edited, may_have_evicted, may_have_preempted, unrelated,
+};
+use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habits};
+use super::stability::{LONGEST_UPTIME, hold_after, stability, suspicious_uptime};
 use crate::api::Exit;
 use crate::api::lease::{CRASHING, Content, Record};
 use crate::applications::prelude::*;
@@ -14,9 +18,6 @@ use crate::workload::has_equal_pods;
 
 /// How long after an API outage its restarts still arrive. The kubelet reports them only when it has reconnected.
 const OUTAGE_ECHO: Duration = Duration::from_secs(45);
-
-/// Crashes that are further apart are not a loop, in seconds.
-const LONGEST_LOOP: u64 = 3600;
 
 pub(crate) static RECORD: Record<'static, Unresolved> = Record::at(CRASHING);
 
@@ -51,29 +52,20 @@ impl Outage {
     }
 }
 
-/// Returns whether a pod is in a crash loop, even if it is Ready now. Restarts in an earlier outage or reboot are not one.
-fn is_flapping(exit: &Exit, wall: Duration) -> bool {
-    let age = |time: i64| wall.as_secs().saturating_sub(time.unsigned_abs());
-    if exit.count < 2 || exit.is_reboot || age(exit.at) > LONGEST_LOOP {
-        return false;
-    }
-
-    let is_chronic = exit.count >= 10 && age(exit.pod_created) / u64::from(exit.count) <= LONGEST_LOOP;
-    let has_outlived_loop = exit.running_since.is_some_and(|since| age(since) > 3 * exit.uptime + 60);
-    is_chronic || (exit.uptime <= LONGEST_LOOP && !has_outlived_loop)
-}
-
 /// Records the crashes, rollouts and evictions of each workload.
 pub(crate) struct Recorder {
     watch: Arc<Watch>,
     /// The nodes that the plan drains.
     planned_drains: BTreeSet<String>,
     outage: Mutex<Outage>,
+    /// When this process has begun the first and the latest change of each node that is not back yet.
+    changing: Mutex<HashMap<String, (i64, i64)>>,
 }
 
 impl Recorder {
     pub(crate) fn new(watch: Arc<Watch>) -> Recorder {
-        Recorder { planned_drains: watch.drains.values().cloned().collect(), outage: Mutex::default(), watch }
+        let (outage, changing) = Default::default();
+        Recorder { planned_drains: watch.drains.values().cloned().collect(), outage, changing, watch }
     }
 
     /// Notes a failed request to the API.
@@ -86,39 +78,94 @@ impl Recorder {
         if step.can_change() && service::upgraded_server(step).is_some() {
             *lock(&self.outage) = Outage { is_upgrading: is_running, last_seen: self.watch.now() };
         }
+        if let Some(node) = step.changed_node().filter(|_| is_running && !step.prepares) {
+            let wall = self.watch.wall().as_secs() as i64;
+            lock(&self.changing).entry(node.to_string()).or_insert((wall, wall)).1 = wall;
+        }
     }
 
-    /// Adds the last exit of a pod, unless it is expected. Returns whether the pod has crashed before.
-    fn add_exit(&self, state: &State, history: &mut History, pod: &Pod, now: Duration) -> bool {
-        let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { return false };
+    /// Records when a node that has just returned was changed. A later process needs this to tell crashes from its restarts.
+    pub(crate) fn note_return(&self, state: &mut State, node: String) {
+        let ended = self.watch.wall().as_secs() as i64;
+        let began = lock(&self.changing).remove(&node).map_or(0, |(first, _)| first);
+        self.watch
+            .record(state, Noted { node, changed: Some(ChangeTime { began, ended }), ..Noted::default() });
+    }
+
+    /// Returns whether the change of a node can have ended a container that stays there.
+    fn is_restarted(&self, state: &State, exit: &Exit, node: &str) -> bool {
         let changes = &state.notes.changes;
-        let known = history.crashes.get(&*pod.name);
-        let is_new = known.map_or(changes.has_begun, |known| known.at < exit.at);
-        let stays =
-            state.pods.workloads[pod.workload].role == Role::Stays || !self.planned_drains.contains(node);
-        let is_restarted = exit.is_reboot || changes.is_undoing || (stays && changes.changing.contains(node));
-        if !is_new || is_restarted || (history.completes && exit.is_success) || is_unrelated(state, pod, now)
+        if !changes.changing.contains(node) {
+            return changes.times.get(node).is_some_and(|time| exit.at <= time.ended);
+        }
+        match lock(&self.changing).get(node) {
+            Some((_, latest)) => exit.at - exit.uptime as i64 <= *latest,
+            None => exit.count < 2 || exit.uptime > LONGEST_UPTIME,
+        }
+    }
+
+    /// Adds the last exit of a pod, unless it is expected. If its cause `is_unclear`, it does not count as a crash, but the pod
+    /// must stay up. Returns whether the pod has crashed repeatedly.
+    fn add_exit(&self, state: &State, history: &mut History, pod: &Pod, is_unclear: bool) -> bool {
+        let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { return false };
+        let (changes, now) = (&state.notes.changes, self.watch.now());
+        let is_new = history.crashes.get(&*pod.name).map_or(changes.has_begun, |known| known.at < exit.at);
+        if !is_new
+            || exit.kind == ExitKind::Lost
+            || changes.is_undoing
+            || has_accepted_crashes(state, pod.workload)
         {
             return false;
         }
-        if lock(&self.outage).explains(exit, now) {
-            history.unrelated.get_or_insert(Cause::ApiOutage);
-            // After a short life, this can also be a crash loop. The exit does not count, but the pod must stay up.
-            if (1..=SHORTEST_HOLD.as_secs()).contains(&exit.uptime) {
-                note_exit(history, pod, exit, node);
-            }
+
+        // A container that exceeds its memory limit does not wait for another workload. But listing all objects again needs memory.
+        let outage = match exit.kind {
+            _ if lock(&self.outage).explains(exit, now) => Some(Cause::ApiOutage),
+            ExitKind::OutOfMemory => None,
+            _ => state.outages.around(pod.workload, now).next().map(|_| Cause::WorkloadOutage),
+        };
+        let stays =
+            state.pods.workloads[pod.workload].role == Role::Stays || !self.planned_drains.contains(node);
+        let is_changing = stays && changes.changing.contains(node);
+        if (stays && self.is_restarted(state, exit, node))
+            || (is_changing && outage == Some(Cause::ApiOutage))
+        {
             return false;
         }
-        if state.outages.around(pod.workload, now).next().is_some() {
-            history.unrelated.take_if(|cause| *cause == Cause::ApiOutage);
-            history.unrelated.get_or_insert(Cause::WorkloadOutage);
-            if exit.uptime <= LONGEST_HOLD.as_secs() {
-                note_exit(history, pod, exit, node).in_outage = true;
+
+        if outage.is_none() {
+            follow_habit(state, history, pod, exit);
+        }
+        if is_habit(history, pod, exit) {
+            // A pod that reaches its usual crash has no other fault. Finished jobs show less, because they can be short.
+            if let Some(crashes) =
+                history.crashes.get_mut(&*pod.name).filter(|_| exit.kind != ExitKind::Success)
+            {
+                crashes.count = 0;
             }
             return false;
         }
 
-        add_crash(history, pod, exit, node, state.is_changed(node)) > 1
+        let is_changed = is_changing || state.is_changed(node);
+        if let Some(cause) = outage {
+            history.unrelated.take_if(|known| *known == Cause::ApiOutage);
+            history.unrelated.get_or_insert(cause);
+            history.is_client |= !is_changed;
+            if !is_changed && !(1..=suspicious_uptime(history)).contains(&exit.uptime) {
+                return false;
+            }
+        }
+
+        let crashes = note_exit(history, pod, exit, node);
+        crashes.on_changed_node |= is_changed;
+        if crashes.count == 0 && (outage.is_some() || is_unclear) {
+            crashes.in_outage = outage == Some(Cause::WorkloadOutage);
+        }
+        crashes.in_rollout = is_in_rollout(state, pod);
+        crashes.survived = changes.times.get(node).and_then(|time| survived(exit, *time));
+        let is_crash = outage.is_none() && !is_unclear && !is_changing;
+        crashes.count += u32::from(is_crash);
+        is_crash && crashes.count > 1
     }
 
     /// Adds the incidents since the last call.
@@ -133,17 +180,20 @@ impl Recorder {
             let mut history = state.pods.workloads[index].history.clone();
             match incident {
                 Incident::Exit => {
-                    let is_repeated = self.add_exit(state, &mut history, &pod, now);
+                    let is_repeated = self.add_exit(state, &mut history, &pod, false);
                     state.pods.workloads[index].has_crashed_again |= is_repeated;
                 }
                 // Many pods crash a few times while they wait for another one, so this only starts a hold.
                 Incident::EarlyExit => {
-                    if is_moved(state, &pod) && !history.crashes.contains_key(&*pod.name) {
-                        self.add_exit(state, &mut history, &pod, now);
+                    if state.is_on_changed_node(&pod) {
+                        self.add_exit(state, &mut history, &pod, true);
                     }
                 }
-                Incident::NewRevision => add_rollout(state, &mut history, &pod, now),
-                Incident::Proven => history.rollout = None,
+                Incident::NewRevision => add_rollout(state, &mut history, &pod),
+                Incident::Proven => {
+                    history.proven = history.proven.max(pod.uptime(now).as_secs() / 60 * 60);
+                    history.rollout.take_if(|_| history.proven > hold_after(LONGEST_UPTIME).as_secs());
+                }
                 Incident::Restart => {}
                 Incident::Evicted { is_preempted: true } => {
                     history.evicted += u32::from(!may_have_preempted(state, index))
@@ -159,6 +209,11 @@ impl Recorder {
                 crashes.restarts = crashes.restarts.max(exit.restarts().saturating_sub(earlier));
             }
             self.set_history(state, index, history);
+
+            if matches!(incident, Incident::Exit) && stability(state, index, now) == Stability::Undecided {
+                let name = title(state.pods.name(index));
+                state.warn(format!("{name} is crashing, but kup cannot tell whether this run is the cause, and keeps watching it"));
+            }
         }
     }
 
@@ -182,48 +237,58 @@ impl Recorder {
     pub(crate) fn note_flapping(&self, state: &mut State, unresolved: &Unresolved) {
         let wall = self.watch.wall();
         for index in state.pods.ids() {
-            let mut history =
-                History { flapping: BTreeSet::new(), ..state.pods.workloads[index].history.clone() };
-            for pod in state.pods.of(index).filter(|_| is_followed(state, index)) {
+            let known = state.pods.workloads[index].history.clone();
+            let mut history = History { flapping: BTreeSet::new(), habits: BTreeMap::new(), ..known };
+            let pods = Vec::from_iter(state.pods.of(index).filter(|_| is_followed(state, index)));
+            for pod in &pods {
                 let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { continue };
-                history.completes |= exit.is_success && !exit.is_reboot;
-                if !is_flapping(exit, wall) || history.crashes.contains_key(&*pod.name) {
-                    continue;
-                }
-                if unresolved.has(state.pods.name(index), node) {
-                    add_crash(&mut history, pod, exit, node, true);
-                } else {
-                    history.flapping.insert(pod.name.to_string());
-                    history.unrelated = Some(Cause::Flapping);
+                if is_flapping(exit, wall) && unresolved.has(state.pods.name(index), node) {
+                    let crashes = note_exit(&mut history, pod, exit, node);
+                    (crashes.on_changed_node, crashes.count) = (true, crashes.count.max(1));
                 }
             }
+            note_habits(&mut history, &pods, state.pods.workloads[index].role, wall);
             self.set_history(state, index, history);
+        }
+
+        // A later process can then tell which revisions others have rolled out.
+        if state.notes.changes.has_begun {
+            let all = state
+                .pods
+                .workloads
+                .iter()
+                .filter(|(_, one)| !one.revisions.is_empty() && one.role != Role::Ends);
+            let revisions =
+                all.map(|(name, one)| (name.clone(), one.revisions.iter().cloned().collect())).collect();
+            self.watch.record(state, Noted { revisions, ..Noted::default() });
         }
     }
 
-    /// Notes the rollouts and crashes that happened while kup was not running.
+    /// Notes the rollouts and crashes that happened while kup was not running. It has not seen what else was down then.
     pub(crate) fn catch_up(&self, state: &mut State) {
-        let now = self.watch.now();
         let taken = state.notes.nodes.values().flat_map(|note| note.takes.keys());
         for index in Vec::from_iter(taken.filter_map(|name| state.pods.id_of(name))) {
-            follow_outage(state, index, true, now);
+            follow_outage(state, index, true, self.watch.now());
         }
 
-        for index in state.pods.ids() {
-            let name = state.pods.name(index);
+        for index in Vec::from_iter(state.pods.ids().filter(|index| is_followed(state, *index))) {
             let mut history = state.pods.workloads[index].history.clone();
-            let ready = state.pods.of(index).filter(|pod| pod.ready_since.is_some());
-            let working = BTreeSet::from_iter(ready.filter_map(|pod| pod.revision));
+            if let Some(pod) = state.pods.of(index).find(|pod| is_new_revision(state, pod) == Some(true)) {
+                add_rollout(state, &mut history, pod);
+            }
+            self.set_history(state, index, history.clone());
 
-            for pod in state.pods.of(index).filter(|_| is_followed(state, index)) {
-                let is_new = pod.revision.is_some_and(|revision| !working.contains(&revision));
-                if is_new && !working.is_empty() && has_equal_pods(parts(name).1) {
-                    add_rollout(state, &mut history, pod, now);
-                    continue;
-                }
-
-                if is_moved(state, pod) && history.unrelated != Some(Cause::ApiOutage) {
-                    self.add_exit(state, &mut history, pod, now);
+            for pod in state.pods.of(index) {
+                // Without the time of its change, an exit on a node can be from before the run.
+                let changes = &state.notes.changes;
+                let is_known =
+                    |node: &str| changes.times.contains_key(node) || changes.changing.contains(node);
+                let is_recent = pod
+                    .exit
+                    .as_ref()
+                    .is_some_and(|exit| exit.at + LONGEST_LOOP as i64 > self.watch.wall().as_secs() as i64);
+                if is_recent && (is_moved(state, pod) || state.pods.node_of(pod).is_some_and(is_known)) {
+                    self.add_exit(state, &mut history, pod, true);
                 }
             }
             self.set_history(state, index, history);
@@ -257,8 +322,8 @@ impl Recorder {
     /// Returns whether any pod is in a crash loop.
     pub(crate) fn sees_flapping(&self) -> bool {
         let state = self.watch.state();
-        let mut exits = state.pods.ids().flat_map(|index| state.pods.of(index)).flat_map(|pod| &pod.exit);
-        exits.any(|exit| is_flapping(exit, self.watch.wall()))
+        let mut pods = state.pods.ids().flat_map(|index| state.pods.of(index));
+        pods.any(|pod| pod.exit.as_ref().is_some_and(|exit| is_flapping(exit, self.watch.wall())))
     }
 }
 
@@ -288,23 +353,38 @@ fn is_followed(state: &State, index: WorkloadId) -> bool {
     state.pods.workloads[index].role != Role::Ends && parts(state.pods.name(index)).1 != "Pod"
 }
 
-fn add_rollout(state: &State, history: &mut History, pod: &Pod, now: Duration) {
-    let name = state.pods.name(pod.workload);
-    let workload = &state.pods.workloads[pod.workload];
-    // With `OnDelete`, the drain itself starts the new revision. And a resumed run can find a workload without any pod.
-    let is_replacement = !has_equal_pods(parts(name).1) || workload.revisions.len() == 1;
-    let follows_drain = is_replacement && !workload.taken.is_empty();
-    if !follows_drain && !may_have_edited(state, name) && open_crashes(state, pod.workload, now).is_empty() {
-        history.rollout = pod.revision.map(|revision| workload.revisions[revision].clone());
+/// Returns whether a pod has a revision that its workload lacked before the run. Older versions did not record those.
+fn is_new_revision(state: &State, pod: &Pod) -> Option<bool> {
+    let revision = &state.pods.workloads[pod.workload].revisions[pod.revision?];
+    let all = Some(&state.notes.revisions).filter(|all| !all.is_empty())?;
+    Some(all.get(state.pods.name(pod.workload)).is_none_or(|known| !known.contains(revision)))
+}
+
+fn add_rollout(state: &State, history: &mut History, pod: &Pod) {
+    let (workload, name) = (&state.pods.workloads[pod.workload], state.pods.name(pod.workload));
+    let Some(revision) = pod.revision.map(|revision| &workload.revisions[revision]) else { return };
+    let is_new =
+        is_new_revision(state, pod).unwrap_or(workload.revisions.len() > 1 || workload.taken.is_empty());
+    // With `OnDelete`, the drain itself starts the new revision.
+    let rolls_itself = workload.controller.as_ref().is_some_and(|(controller, _)| controller.rolls_itself);
+    let follows_drain = !has_equal_pods(parts(name).1) && !rolls_itself && !workload.taken.is_empty();
+    // A rollout after crashes on changed nodes is an attempt to repair them, which can fail.
+    let ours = history.crashes.values().filter(|one| one.on_changed_node && !one.in_rollout);
+    let is_repair = ours.map(|one| one.count).sum::<u32>() > 1;
+    if is_new
+        && !follows_drain
+        && !is_repair
+        && !may_have_edited(state, name)
+        && history.rollout.as_ref() != Some(revision)
+    {
+        (history.rollout, history.proven) = (Some(revision.clone()), 0);
     }
 }
 
-/// Returns how often the pod has crashed in a row.
-fn add_crash(history: &mut History, pod: &Pod, exit: &Exit, node: &str, is_changed: bool) -> u32 {
-    let crashes = note_exit(history, pod, exit, node);
-    crashes.on_changed_node |= is_changed;
-    crashes.count += 1;
-    crashes.count
+/// Returns for how long a container has outlived the change of its node, if it is older, and has exited soon after.
+fn survived(exit: &Exit, ChangeTime { began, ended }: ChangeTime) -> Option<u64> {
+    let seconds = exit.at.abs_diff(began).min(LONGEST_UPTIME);
+    (exit.uptime > seconds && exit.at.abs_diff(ended) <= LONGEST_UPTIME).then_some(seconds)
 }
 
 fn note_exit<'h>(history: &'h mut History, pod: &Pod, exit: &Exit, node: &str) -> &'h mut Crashes {
@@ -315,38 +395,9 @@ fn note_exit<'h>(history: &'h mut History, pod: &Pod, exit: &Exit, node: &str) -
     }
 
     crashes.node = node.to_string();
+    crashes.since = if crashes.since == 0 { exit.at } else { crashes.since };
     crashes.at = exit.at;
     crashes.uptime = exit.uptime;
     crashes.exit.clone_from(&exit.text);
     crashes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_loop_that_is_still_going_is_flapping() {
-        const NOW: i64 = 100 * 86_400;
-        // exits, the last uptime, the time since the restart, and the pod's age
-        for (what, count, uptime, running, age, expected) in [
-            ("crashes every 90 s", 2, 90, 40, 300, true),
-            ("crashes several times an hour", 212, 1, 900, 86_400, true),
-            ("crashed once", 1, 90, 40, 300, false),
-            ("restarted in the last upgrade", 14, 2, 600, 90 * 86_400, false),
-            ("loses its lease once a week", 5, 7 * 86_400, 30, 40 * 86_400, false),
-            ("was fixed yesterday", 900, 20, 86_400, 5 * 86_400, false),
-        ] {
-            let at = NOW - running;
-            let exit = Exit {
-                count,
-                uptime,
-                at,
-                running_since: Some(at),
-                pod_created: NOW - age,
-                ..Exit::default()
-            };
-            assert_eq!(is_flapping(&exit, Duration::from_secs(NOW as u64)), expected, "{what}");
-        }
-    }
 }

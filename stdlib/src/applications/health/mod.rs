@@ -3,7 +3,9 @@
 //!
 //! ```text
 //! listed       workloads as their controllers report them
+//! habits       recognizes the exits that a workload had before the run
 //! attribution  finds the pods that fail through no fault of the run
+//! stability    decides whether the run makes a pod crash
 //! evidence     collects what the watch knows about one workload
 //! history      turns pod changes into the journal's history: crashes, rollouts and evictions
 //! crashes      holds good pods after one crash, and pauses after the next
@@ -12,8 +14,10 @@
 pub(super) mod attribution;
 pub(crate) mod crashes;
 pub(super) mod evidence;
+mod habits;
 pub(super) mod history;
 pub(crate) mod listed;
+mod stability;
 
 use std::fmt;
 
@@ -55,10 +59,12 @@ pub(crate) struct Unrelated {
 }
 
 /// Whether the run's changes make a workload crash.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stability {
     #[default]
     Stable,
+    /// A pod crashes, but waiting will not show whether the run is the cause.
+    Undecided,
     /// A pod has crashed, and has not stayed up for long since.
     Unproven,
     Repeating,
@@ -98,7 +104,7 @@ pub(crate) fn judge(evidence: &Evidence) -> Health {
     match (stability, judge_numbers(evidence)) {
         (Stability::Repeating, _) => Health::Crashing,
         (Stability::Unproven, Health::Healthy | Health::Excused(_)) => Health::Suspect,
-        (Stability::Unproven | Stability::Stable, health) => health,
+        (Stability::Unproven | Stability::Undecided | Stability::Stable, health) => health,
     }
 }
 

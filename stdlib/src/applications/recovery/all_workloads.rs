@@ -38,7 +38,9 @@ pub(crate) async fn judge_all(
         }
     }
 
-    let Some((first, evidence)) = unhealthy.first() else { return Ok(Verdict::Passes(Vec::new())) };
+    let Some((first, evidence)) = unhealthy.first() else {
+        return Ok(Verdict::Passes(watch.state().new_warnings()));
+    };
     if watch.settings.only_warns {
         let short = unhealthy.iter().filter(|(_, evidence)| evidence.now.ready < evidence.had());
         let warnings =
@@ -55,7 +57,7 @@ pub(crate) async fn judge_all(
     // The one that has made no progress for longest reaches its time limit first.
     obstacles.sort_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since));
     if obstacles.is_empty() {
-        return Ok(Verdict::Passes(warnings));
+        return Ok(Verdict::Passes([warnings, watch.state().new_warnings()].concat()));
     }
 
     // Wait for this one, or fail if its time is over.

@@ -24,7 +24,7 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 pub(crate) const HEAD_START: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A new revision works if one of its pods has been Ready for this long. After that, its trouble can be the run's.
-const PROVEN: Duration = Duration::from_secs(2 * 60);
+pub(crate) const PROVEN: Duration = Duration::from_secs(2 * 60);
 
 /// How long after an in-place resize the kubelet may restart the container.
 const RESIZE_TIME: Duration = Duration::from_secs(5 * 60);
@@ -39,7 +39,7 @@ pub(crate) enum Incident {
     Restart,
     /// It is the first pod of its revision.
     NewRevision,
-    /// It has shown that its revision works.
+    /// It has shown that its revision can stay up for a while.
     Proven,
     /// It has left with a `DisruptionTarget` condition.
     Evicted { is_preempted: bool },
@@ -163,8 +163,9 @@ impl Pod {
         is_steady(self.ready_since, settle, now)
     }
 
-    pub(crate) fn proves_revision(&self, now: Duration) -> bool {
-        self.is_steady(PROVEN, now)
+    /// Returns for how long it has been Ready.
+    pub(crate) fn uptime(&self, now: Duration) -> Duration {
+        self.ready_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
     /// Returns its entry in the list of its node, unless it is ending or leaving.
@@ -458,7 +459,7 @@ impl PodCache {
 
         if let Some(old) = old.as_ref().filter(|old| !old.is_ending()) {
             let rolling = self.workloads[old.workload].rolling_revision();
-            if old.proves_revision(now) && rolling.is_some() && old.revision == rolling {
+            if old.is_steady(PROVEN, now) && rolling.is_some() && old.revision == rolling {
                 self.incidents.push((Incident::Proven, old.clone()));
             }
             if new.as_ref().is_none_or(Pod::is_ending)
@@ -513,7 +514,11 @@ impl PodCache {
                 Some(old) => old.ready_since.unwrap_or(now),
                 // A simulated cluster begins at the same moment as its clock. Its first pods stand for old ones.
                 None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
-                None => now.saturating_sub(ready.age(wall)),
+                // A container can restart so quickly that its pod stays Ready.
+                None => {
+                    let exited = exit.as_ref().map_or(0, |exit| exit.at.unsigned_abs());
+                    now.saturating_sub(ready.age(wall).min(wall.saturating_sub(Duration::from_secs(exited))))
+                }
             });
         }
 

@@ -1,0 +1,152 @@
+//! Asks one question about each crashed pod: does it fail where the run has changed something, and not elsewhere or before?
+
+use engine::workload_history::{Cause, Crashes, History};
+
+use super::Stability;
+use super::attribution::revision_uptime;
+use super::habits::is_habit;
+use crate::applications::prelude::*;
+use crate::applications::watch::pod_cache::Pod;
+
+/// The usual bounds of the time that a pod must stay up after a crash.
+pub(super) const SHORTEST_HOLD: Duration = Duration::from_secs(60);
+pub(super) const USUAL_HOLD: Duration = Duration::from_secs(5 * 60);
+
+/// kup waits for a second crash only if the container has lived for at most this many seconds.
+pub(super) const LONGEST_UPTIME: u64 = 11 * 60;
+
+/// For how many seconds kup waits while a workload crashes on changed and unchanged nodes alike.
+const PATIENCE: i64 = 10 * 60;
+
+/// Returns how long a pod must stay up to show that it outlives a crash after some seconds.
+pub(super) fn hold_after(seconds: u64) -> Duration {
+    let uptime = Duration::from_secs(seconds);
+    if seconds > LONGEST_UPTIME {
+        SHORTEST_HOLD
+    } else {
+        (2 * uptime).clamp(SHORTEST_HOLD, USUAL_HOLD).max(uptime * 6 / 5)
+    }
+}
+
+pub(super) fn hold(crashes: &Crashes) -> Duration {
+    hold_after(crashes.survived.unwrap_or(crashes.uptime))
+}
+
+/// Returns the longest uptime after which a client's exit in an outage can also be a crash loop.
+pub(super) fn suspicious_uptime(history: &History) -> u64 {
+    if history.unrelated == Some(Cause::ApiOutage) { SHORTEST_HOLD } else { USUAL_HOLD }.as_secs()
+}
+
+pub(super) fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
+    let all = state.pods.workloads[index].history.crashes.iter();
+    all.map(|(name, crashes)| judge_pod(state, index, name, crashes, now)).max().unwrap_or_default()
+}
+
+/// Returns the crashed pod that weighs most against a workload.
+pub(super) fn worst_crash(state: &State, index: WorkloadId, now: Duration) -> Option<(&String, &Crashes)> {
+    let all = state.pods.workloads[index].history.crashes.iter();
+    all.max_by_key(|(name, one)| (judge_pod(state, index, name, one, now), one.on_changed_node, one.at))
+}
+
+pub(super) fn judge_pod(
+    state: &State,
+    index: WorkloadId,
+    name: &str,
+    crashes: &Crashes,
+    now: Duration,
+) -> Stability {
+    let workload = &state.pods.workloads[index];
+    let history = &workload.history;
+    let is_affected = crashes.on_changed_node || crashes.in_outage || state.notes.changes.has_new_server;
+    if !is_affected
+        || state.notes.left_out_nodes.contains(&crashes.node)
+        || !is_open(state, index, name, crashes, now)
+    {
+        return Stability::Stable;
+    }
+
+    // A new revision has no "before", so only another one of its pods can show that it works.
+    if crashes.in_rollout && history.rollout.is_some() && revision_uptime(state, index, now) < hold(crashes) {
+        let fails_anywhere =
+            history.crashes.values().any(|one| one.in_rollout && one.count > 0 && !one.on_changed_node);
+        let is_witness = |pod: &Pod| {
+            let has_crashed = history.crashes.get(&*pod.name).is_some_and(|own| own.count > 0);
+            pod.revision == workload.rolling_revision() && *pod.name != *name && pod.can_run() && !has_crashed
+        };
+        return match (fails_anywhere || !crashes.on_changed_node, state.pods.of(index).any(is_witness)) {
+            (true, _) => Stability::Stable,
+            (false, true) if crashes.count <= 2 => Stability::Unproven,
+            (false, _) => Stability::Undecided,
+        };
+    }
+
+    if crashes.count > 1 {
+        let has_waited = crashes.at - crashes.since >= PATIENCE;
+        // If the crashes began when the run took another workload down, this one may not be reachable again.
+        let is_ours = match crashes_elsewhere(state, index, crashes, now) {
+            0 => true,
+            2.. if has_waited && !history.crashes.values().any(|one| one.in_outage) => {
+                return Stability::Undecided;
+            }
+            2.. => has_waited,
+            1 => false,
+        };
+        // After a resume, the user may have fixed the cause. So only a new crash stops the run again.
+        return if is_ours && workload.has_crashed_again {
+            Stability::Repeating
+        } else {
+            Stability::Unproven
+        };
+    }
+
+    // In a large cluster, some pod on an unchanged node is always restarting. But restarts in an outage must end with it.
+    let has_restarted = crashes.in_outage || history.unrelated == Some(Cause::ApiOutage);
+    let is_explained = has_restarted
+        && history.is_client
+        && crashes.count == 0
+        && crashes.uptime > suspicious_uptime(history);
+    if (crashes.on_changed_node || has_restarted) && !is_explained {
+        Stability::Unproven
+    } else {
+        Stability::Stable
+    }
+}
+
+/// Returns whether a crashed pod has yet to stay up, or to reach its usual end.
+fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now: Duration) -> bool {
+    let history = &state.pods.workloads[index].history;
+    let has_stayed_up = |pod: &&Pod| {
+        let has_ended_as_usual =
+            pod.exit.as_ref().is_some_and(|exit| exit.at > crashes.at && is_habit(history, pod, exit));
+        pod.is_steady(hold(crashes), now) || has_ended_as_usual
+    };
+
+    // If the pod is gone, another one on a changed node must show that the workload can run there.
+    let mut witnesses = Vec::from_iter(state.pods.of(index).filter(|pod| &*pod.name == name));
+    if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() && history.rollout.is_none() {
+        witnesses.extend(state.pods.of(index).filter(|pod| state.is_on_changed_node(pod)));
+    }
+    !witnesses.is_empty() && !witnesses.iter().any(has_stayed_up)
+}
+
+/// Returns how often at least half of the pods on unchanged nodes have crashed, unless they have outlived this crash.
+fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> u32 {
+    if state.notes.changes.has_new_server {
+        return 0;
+    }
+
+    let history = &state.pods.workloads[index].history;
+    let mut counts = Vec::new();
+    for pod in state.pods.of(index) {
+        let own = history.crashes.get(&*pod.name);
+        if state.is_on_changed_node(pod) || history.flapping.contains(&*pod.name) {
+            continue;
+        }
+        let started = pod.exit.as_ref().and_then(|exit| exit.running_since);
+        let has_outlived =
+            pod.is_steady(hold(crashes), now) && started <= Some(crashes.at - crashes.uptime as i64);
+        counts.push(own.filter(|_| !has_outlived).map_or(0, |own| own.count.max(1)));
+    }
+    counts.sort_unstable();
+    counts.get(counts.len() / 2).copied().unwrap_or(0)
+}
