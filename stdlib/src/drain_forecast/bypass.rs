@@ -95,8 +95,9 @@ impl Cluster {
     fn needs_bypass(&self, blocked: &BlockedPods) -> Option<BudgetId> {
         let [id] = blocked.budgets[..] else { return None };
         let budget = &self.budgets[id];
-        // Nothing else helps with the PDB of an operator whose second pod never finds a node.
-        let pending = if budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
+        // Deployments have no quorum. And nothing else helps with the PDB of an operator whose second pod never finds a node.
+        let has_no_quorum = budget.apps.iter().all(|app| self.apps[*app].counts().has_equal_pods);
+        let pending = if has_no_quorum || budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
         let is_healthy = budget.healthy + pending >= budget.expected && blocked.webhook.is_none();
         ((budget.never.is_some() || blocked.lacks_room) && is_healthy && budget.may_be_bypassed())
             .then_some(id)
