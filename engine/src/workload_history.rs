@@ -100,11 +100,14 @@ pub struct Crashes {
     /// When it first crashed, in seconds since the Unix epoch.
     #[serde(skip_serializing_if = "crate::omitted::omits")]
     pub since: i64,
+    /// When it crashed before the last time.
+    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    pub previous: i64,
     /// When it last crashed.
     pub at: i64,
     /// How many seconds it had run by then.
     pub uptime: u64,
-    /// How many of them came after the change of its node, if it is older than that.
+    /// How long the cause has needed at most, if that differs: since the change of its node, or in an earlier crash.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub survived: Option<u64>,
     /// The container, its exit code and the reason.

@@ -22,6 +22,10 @@ pub(super) struct Truth {
     pub(super) changed: BTreeMap<String, u64>,
     /// The exits of the fault, each with its time, its workload, and whether an innocent cause looks the same.
     pub(super) faults: Vec<(u64, &'static str, bool)>,
+    /// How many exits of the old release a running kup could see, and whether the new release has hidden others.
+    pub(super) before_rollout: (usize, bool),
+    /// Whether no kup process runs.
+    pub(super) is_in_gap: bool,
     pub(super) log: Vec<String>,
 }
 
@@ -256,7 +260,10 @@ impl Kubelets {
             // A change of a node can restart its old containers.
             let is_in_change = is_cordoned(world, &node) && since < lock(&self.truth).changed[&node];
             let is_hidden = is_in_change || self.is_hidden(trouble, pod, now);
-            lock(&self.truth).faults.push((now, app, is_hidden));
+            let mut truth = lock(&self.truth);
+            truth.faults.push((now, app, is_hidden));
+            truth.before_rollout.0 += usize::from(!is_hidden && !truth.is_in_gap);
+            truth.before_rollout.1 |= is_hidden && is_new_release(pod);
         }
         self.log(
             now,

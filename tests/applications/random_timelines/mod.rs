@@ -196,7 +196,7 @@ impl Timeline {
         .await
     }
 
-    async fn run(&self, trial: &mut Trial) -> Outcome {
+    async fn run(&self, trial: &mut Trial, truth: &Arc<Mutex<Truth>>) -> Outcome {
         trial.run.is_attended = self.interruption != Break::Approval;
         let limit = if let Break::Kill(second) = self.interruption { second } else { u64::from(u32::MAX) };
         let outcome = tokio::time::timeout(Duration::from_secs(limit), trial.begin()).await.ok();
@@ -205,7 +205,9 @@ impl Timeline {
             return outcome;
         }
 
+        lock(truth).is_in_gap = true;
         tokio::time::sleep(Duration::from_secs(self.gap)).await;
+        lock(truth).is_in_gap = false;
         trial.run.is_attended = true;
         trial.resume().await
     }
@@ -224,7 +226,7 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
-    let outcome = timeline.run(&mut trial).await;
+    let outcome = timeline.run(&mut trial, &truth).await;
 
     let (truth, journal) = (lock(&truth), trial.journal());
     let failure = journal.lines().rfind(|line| line.contains("\"step_failed\"")).unwrap_or_default();
@@ -234,6 +236,9 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
         Outcome::Done if timeline.trouble(Cause::Fault).is_none() => "finished without a fault",
         Outcome::Done if truth.faults.is_empty() => "excluded: the fault caused no exit",
         Outcome::Done if evidence.is_none() => "excluded: its exits looked like those of the other cause",
+        Outcome::Done if matches!(truth.before_rollout, (0 | 1, true)) => {
+            "excluded: it looked like one crash and a broken rollout"
+        }
         Outcome::Done => "WRONG: missed faults",
         _ if is_blamed => "stopped for the fault",
         _ => "WRONG: false stops",
@@ -254,12 +259,9 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
     }
 
     let log = truth.log.join("\n");
-    if let Ok(path) = std::env::var("JOURNAL") {
-        std::fs::write(path, &journal).unwrap();
-    }
-    (result.starts_with("WRONG")
-        || (std::env::var("LATE").is_ok() && truth.changed.values().any(|c| is_late(&c))))
-    .then(|| format!("{result}\n{timeline:?}\n{log}\n{}", trial.kup.run("status").stdout))
+    result
+        .starts_with("WRONG")
+        .then(|| format!("{result}\n{timeline:?}\n{log}\n{}", trial.kup.run("status").stdout))
 }
 
 fn keep_score(seeds: u64, is_upgrade: bool) {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::Stability;
 use super::attribution::{
     has_accepted_crashes, is_in_rollout, may_have_edited, may_have_evicted, may_have_preempted, unrelated,
+    without_unrelated,
 };
 use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habits};
 use super::stability::{LONGEST_UPTIME, hold_after, stability, suspicious_uptime};
@@ -133,7 +134,7 @@ impl Recorder {
             return false;
         }
 
-        if outage.is_none() {
+        if outage.is_none() || (history.is_habit_shared && !history.flapping.contains(&*pod.name)) {
             follow_habit(state, history, pod, exit);
         }
         if is_habit(history, pod, exit) {
@@ -156,13 +157,19 @@ impl Recorder {
             }
         }
 
+        let known = history.crashes.get(&*pod.name).filter(|known| known.count > 0 && known.node == node);
+        let earlier = known
+            .map(|known| known.survived.unwrap_or(known.uptime))
+            .filter(|seconds| *seconds <= LONGEST_UPTIME);
+        let own = changes.times.get(node).and_then(|time| survived(exit, *time)).unwrap_or(exit.uptime);
+
         let crashes = note_exit(history, pod, exit, node);
+        crashes.survived = Some(own.max(earlier.unwrap_or(0))).filter(|seconds| *seconds != exit.uptime);
         crashes.on_changed_node |= is_changed;
         if crashes.count == 0 && (outage.is_some() || is_unclear) {
             crashes.in_outage = outage == Some(Cause::WorkloadOutage);
         }
         crashes.in_rollout = is_in_rollout(state, pod);
-        crashes.survived = changes.times.get(node).and_then(|time| survived(exit, *time));
         let is_crash = outage.is_none() && !is_unclear && !is_changing;
         crashes.count += u32::from(is_crash);
         is_crash && crashes.count > 1
@@ -333,6 +340,8 @@ fn follow_outage(state: &mut State, index: WorkloadId, was_taken: bool, now: Dur
     let workload = &state.pods.workloads[index];
     let had = if workload.role == Role::Moves { state.count(index).ready } else { 0 };
     let needed = if has_equal_pods(parts(state.pods.name(index)).1) { had.min(1) } else { had };
+    // Pods that fail for another reason would prolong the outage for ever.
+    let needed = if workload.ready < needed { without_unrelated(state, index, needed, now) } else { needed };
     let is_taken = was_taken || !workload.taken.is_empty();
     let is_down = workload.ready < needed && (is_taken || workload.living + workload.ending > 0);
 
@@ -396,7 +405,7 @@ fn note_exit<'h>(history: &'h mut History, pod: &Pod, exit: &Exit, node: &str) -
 
     crashes.node = node.to_string();
     crashes.since = if crashes.since == 0 { exit.at } else { crashes.since };
-    crashes.at = exit.at;
+    (crashes.previous, crashes.at) = (crashes.at, exit.at);
     crashes.uptime = exit.uptime;
     crashes.exit.clone_from(&exit.text);
     crashes

@@ -3,7 +3,7 @@
 use engine::workload_history::{Cause, Crashes, History};
 
 use super::Stability;
-use super::attribution::revision_uptime;
+use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
 use crate::applications::prelude::*;
 use crate::applications::watch::pod_cache::Pod;
@@ -123,13 +123,18 @@ fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now:
 
     // If the pod is gone, another one on a changed node must show that the workload can run there.
     let mut witnesses = Vec::from_iter(state.pods.of(index).filter(|pod| &*pod.name == name));
-    if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() && history.rollout.is_none() {
-        witnesses.extend(state.pods.of(index).filter(|pod| state.is_on_changed_node(pod)));
+    if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() {
+        // The pods of a new revision that fail are judged on their own.
+        let can_show = |pod: &&Pod| !is_in_rollout(state, pod) || (pod.exit.is_none() && pod.can_run());
+        witnesses.extend(state.pods.of(index).filter(|pod| state.is_on_changed_node(pod)).filter(can_show));
+        if let Some(successor) = witnesses.iter().find(|pod| state.pods.node_of(pod) == Some(&crashes.node)) {
+            witnesses = vec![successor];
+        }
     }
     !witnesses.is_empty() && !witnesses.iter().any(has_stayed_up)
 }
 
-/// Returns how often at least half of the pods on unchanged nodes have crashed, unless they have outlived this crash.
+/// Returns how often at least half of the pods on unchanged nodes have crashed, unless they have outlived two of these crashes.
 fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> u32 {
     if state.notes.changes.has_new_server {
         return 0;
@@ -143,9 +148,11 @@ fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: D
             continue;
         }
         let started = pod.exit.as_ref().and_then(|exit| exit.running_since);
-        let has_outlived =
-            pod.is_steady(hold(crashes), now) && started <= Some(crashes.at - crashes.uptime as i64);
-        counts.push(own.filter(|_| !has_outlived).map_or(0, |own| own.count.max(1)));
+        counts.push(match own {
+            Some(own) if !pod.is_steady(hold(crashes), now) => own.count.max(1),
+            Some(_) => u32::from(started > Some(crashes.previous)),
+            None => 0,
+        });
     }
     counts.sort_unstable();
     counts.get(counts.len() / 2).copied().unwrap_or(0)

@@ -5,7 +5,7 @@ pub(crate) mod failed_create;
 pub(super) mod obstacle;
 
 use engine::problem::Awaited;
-use engine::workload_history::ExitKind;
+use engine::workload_history::{Crashes, ExitKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 
 use self::failed_create::failed_create;
@@ -186,21 +186,25 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
     Ok(reason)
 }
 
-/// Returns when the run's last outage has ended, if the pods of a workload exit, and whether they may still be waiting for it.
+/// Returns when the run's last outage has ended, if the pods of a workload exit, and whether waiting may help them.
 fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) {
+    let Some(index) = state.pods.id_of(name) else { return (Duration::ZERO, false) };
+    // One crash can be chance. Crashes on unchanged nodes point to an outage outside the cluster.
+    let is_external =
+        |one: &Crashes| one.count > 0 && !one.on_changed_node && !state.notes.changes.has_new_server;
+    let may_pass =
+        state.pods.workloads[index].history.crashes.values().any(|one| one.count == 1 || is_external(one));
+
     // A container that exceeds its memory limit does not wait for another workload.
     let gives_up = |exit: &Exit| exit.kind != ExitKind::OutOfMemory;
-    let exits =
-        |index: &WorkloadId| state.pods.of(*index).any(|pod| pod.exit.as_deref().is_some_and(gives_up));
-    let Some(index) = state.pods.id_of(name).filter(exits) else { return (Duration::ZERO, false) };
+    if !may_pass && !state.pods.of(index).any(|pod| pod.exit.as_deref().is_some_and(gives_up)) {
+        return (Duration::ZERO, false);
+    }
+
     // Two broken workloads do not excuse each other.
     let is_on_its_way = |other: WorkloadId| state.pods.workloads[other].failing == 0;
-    // Crashes on unchanged nodes point to an outage outside the cluster.
-    let mut crashes = state.pods.workloads[index].history.crashes.values();
-    let is_external =
-        !state.notes.changes.has_new_server && crashes.any(|one| one.count > 0 && !one.on_changed_node);
-    let awaits_other = state.outages.around(index, now).any(is_on_its_way) || is_external;
-    (state.outages.last_end(index).unwrap_or_default(), awaits_other)
+    let awaits_other = state.outages.around(index, now).any(is_on_its_way);
+    (state.outages.last_end(index).unwrap_or_default(), may_pass || awaits_other)
 }
 
 /// Returns how long an obstacle may make no progress.
