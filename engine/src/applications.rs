@@ -38,12 +38,6 @@ pub struct Settings {
     /// Whether the next node is prepared while applications recover. A run of kup 0.4.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub prepares_ahead: bool,
-    /// Whether `turn_off` lets the next node begin while applications recover. [`Plan::allows_overlap`] has all conditions.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub overlaps: bool,
-    /// Whether all workers follow the `batch` of `std/schedule`. A plan of kup 0.6.0 does not say, so its batches are strict.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub uses_batch_setting: bool,
     /// Whether the run compares the cluster with its baseline. The plan of an older version has not announced this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checkpoints: bool,
@@ -116,8 +110,6 @@ impl Settings {
             harm: duration("harm"),
             api_harm: duration("api_harm"),
             prepares_ahead: true,
-            overlaps: true,
-            uses_batch_setting: false,
             checkpoints: true,
             watches_soak: true,
             canary_pods: value("canary_pods") == Some(&Value::Bool(true)),
@@ -193,9 +185,6 @@ pub struct NodeNote {
     /// Whether a step of the user has failed since the drain began. No further pod leaves the node until the lane continues.
     #[serde(skip)]
     pub has_failed: bool,
-    /// Whether its wait for applications has let the next node begin.
-    #[serde(skip)]
-    pub has_let_next_begin: bool,
 }
 
 /// Whether a drained node is in the load balancers of Services.
@@ -346,11 +335,6 @@ impl Notes {
             Event::WorkFound { step, .. } => {
                 let node = plan.subject(*step)?;
                 std::mem::take(&mut self.nodes.get_mut(node)?.has_failed).then_some(node)
-            }
-            Event::StepWaiting { step, reason, .. } if reason.lets_next_begin => {
-                let node = plan.step(*step).recovered_node()?;
-                self.nodes.get_mut(node)?.has_let_next_begin = true;
-                Some(node)
             }
             Event::RunResumed { .. } => {
                 self.down.clear();

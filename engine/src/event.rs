@@ -139,8 +139,7 @@ pub enum Event {
         step: StepId,
         /// The attempt number.
         attempt: u32,
-        /// The reason. `causes` lists its chain of causes, if any. `lets_next_begin` is true if the step is only
-        /// waiting for pods to start.
+        /// The reason. `causes` lists its chain of causes, if any.
         #[serde(flatten)]
         reason: Reason,
     },

@@ -33,7 +33,6 @@ fn random_cluster(seed: u64) -> (String, String) {
             shape += &format!("[[budget]]\nname = \"app{number}\"\nmax_unavailable = {most}\n");
         }
     }
-    // Workers overlap only with the default batch.
     let batch = random.choice(["", "--set batch=1 ", "--set batch=2 ", "--set batch=3 "]).unwrap();
     let other =
         random.choice(["canary=1", "canary=1", "canary=1", "canary=0", "soak=5m", "surge=true"]).unwrap();

@@ -19,7 +19,6 @@ mod gates;
 mod lanes;
 mod new_settings;
 mod old_plans;
-mod overlap;
 mod own_refusal;
 mod pairs;
 mod placeholders;

@@ -135,9 +135,7 @@ impl Edits {
         if let (Some(settings), Some(known)) = (&new.applications, &target.applications)
             && new.applications != old.applications
         {
-            let uses_batch_setting = known.uses_batch_setting && settings.uses_batch_setting;
-            applications =
-                Some(Settings { gates: known.gates.clone(), uses_batch_setting, ..settings.clone() });
+            applications = Some(Settings { gates: known.gates.clone(), ..settings.clone() });
         }
         Ok(Edits { params, steps: shared.into_values().collect(), applications })
     }

@@ -30,7 +30,7 @@ pub struct Reason {
     pub culprit: Option<Box<Culprit>>,
     /// The advice, if only a user can end the wait. The failure after the wait gets it.
     pub advice: Option<Box<Advice>>,
-    /// Whether the step only waits for pods that need time to start, so that the next node may begin.
+    /// Whether the next node could begin during this wait. Only the journals of kup 0.9.0 and older have it.
     pub lets_next_begin: bool,
 }
 

@@ -145,7 +145,6 @@ impl State {
                 self.awaited_windows.remove(&Gate::Scope(*scope));
                 self.scope_mut(*scope).opened = true;
                 if let Some(each) = plan.each_of(*scope) {
-                    self.scope_mut(*scope).opened_after = self.scope(each).lanes_opened;
                     self.lane_opened(each, *scope);
                 }
                 return self.complete(plan, plan.scope(*scope).open);

@@ -79,8 +79,6 @@ pub struct Scheduler {
     eaches_with_choice: HashSet<ScopeId>,
     /// The steps of each lane, if the run prepares nodes ahead.
     lane_steps: HashMap<ScopeId, LaneSteps>,
-    /// The wait for applications at the end of each lane that can lend its place.
-    last_waits: HashMap<ScopeId, StepId>,
     /// The facts about the plan that only a rollback needs.
     analysis: OnceLock<Analysis>,
     /// The steps that only let time pass.
@@ -98,7 +96,6 @@ impl Scheduler {
         Scheduler {
             seed,
             state: State::new(&plan),
-            last_waits: decide::last_waits(&plan, &approvals),
             approvals,
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),

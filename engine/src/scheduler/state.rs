@@ -286,8 +286,6 @@ pub struct ScopeRecord {
     pub failed: bool,
     /// The number of hooks that still hold the scope back.
     pub blocking_hooks: u32,
-    /// For a lane: how many lanes of its `each` were opened before it.
-    pub(super) opened_after: usize,
     /// For an `each`: the number of lanes that were opened.
     pub lanes_opened: usize,
     /// For an `each`: the number of lanes that succeeded.

@@ -194,9 +194,7 @@ impl PlanReview {
             let other = plan::build(program, &session.inventory, &values).ok();
             // The batch changes only the blocks. The steps of the first plan know whether they have work.
             other.filter(|other| other.steps.len() == plan.steps.len()).is_some_and(|other| {
-                let mut other = Plan { scopes: other.scopes, ..Plan::clone(plan) };
-                // With `--set batch`, workers do not overlap.
-                other.origins.insert("batch".to_string(), Origin::Set.to_string());
+                let other = Plan { scopes: other.scopes, ..Plan::clone(plan) };
                 self.closes_early(&Arc::new(other), now).is_none()
             })
         };

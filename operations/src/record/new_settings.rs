@@ -46,17 +46,9 @@ pub(crate) fn change(
     let mut given = known_values(stored, playbook);
     let old = build(saved, playbook, &given)?;
     given.extend(texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))));
-    let mut new = build(saved, playbook, &given)?;
+    let new = build(saved, playbook, &given)?;
 
-    // A `batch` from the user is strict, even if it equals the default.
-    let ends_overlap = texts.contains_key("batch") && stored.allows_overlap();
-    if ends_overlap && let Some(settings) = &mut new.applications {
-        settings.uses_batch_setting = false;
-    }
-
-    let is_changed = |param: &&Param| {
-        old.params.get(&param.name) != new.params.get(&param.name) || (ends_overlap && param.name == "batch")
-    };
+    let is_changed = |param: &&Param| old.params.get(&param.name) != new.params.get(&param.name);
     let changed: Vec<&Param> = playbook.program.params.iter().filter(is_changed).collect();
     if changed.is_empty() {
         return Ok(None);

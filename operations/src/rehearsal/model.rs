@@ -275,10 +275,6 @@ impl<'p> Model<'p> {
         let mut plan =
             built.map_err(|found| found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "))?;
 
-        if let Some(settings) = &mut plan.applications {
-            settings.overlaps = self.plan.allows_overlap();
-        }
-
         // Adapt the steps to the simulation.
         shorten_waits(&mut plan);
         for step in &mut plan.steps {

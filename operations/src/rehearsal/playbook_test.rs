@@ -207,12 +207,6 @@ impl TestRun {
         } = planned;
         drop(view);
 
-        // The overlap depends on the origin of `batch`.
-        let overlaps = plan.allows_overlap();
-        if let Some(settings) = &mut Arc::make_mut(&mut plan).applications {
-            settings.overlaps = overlaps;
-        }
-
         // All values come from the test, so an expected plan does not contain their origin. A setting with its default
         // keeps it, so that the plan does not show it.
         let is_setting =

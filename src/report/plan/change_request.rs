@@ -390,7 +390,7 @@ impl PlanView<'_> {
     }
 
     fn verification(&self, page: &mut Page) {
-        let verifications = safeguards::verifications(&self.review.plan, self.has_overlap());
+        let verifications = safeguards::verifications(&self.review.plan);
         page.heading("Verification");
         page.list(&verifications.iter().map(|text| prose(text)).collect::<Vec<String>>());
 

@@ -75,7 +75,7 @@ fn after_a_failure(plan: &Plan) -> String {
 }
 
 /// Returns a sentence for each thing that the run verifies.
-pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
+pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let mut all = Vec::new();
     if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
         let text = if test.is_turned_off() {
@@ -96,10 +96,6 @@ pub(super) fn verifications(plan: &Plan, has_overlap: bool) -> Vec<String> {
             all.push(text.to_string());
         }
         all.extend(canary_load(plan).map(|text| format!("Before the other nodes start, {text}.")));
-        if has_overlap {
-            let text = "The next worker may start during this wait if only stateless Deployments are still recovering. `turn_off=overlap` disables this.";
-            all.push(text.to_string());
-        }
         if !settings.urls.is_empty() {
             all.push(format!("During the run, kup probes {} once a second.", settings.urls.join(", ")));
         }

@@ -27,9 +27,6 @@ const WIDEST_NAMES: usize = 30;
 /// The columns of a row that are not for its name or its text: the indent, two gaps and the duration.
 const OTHER_COLUMNS: usize = 15;
 
-/// The exception to "one at a time".
-const OVERLAP: &str = "workers may overlap while stateless pods start (disable: `turn_off=overlap`)";
-
 /// The changes of a stage, or of one version in a stage that has several.
 #[derive(Default)]
 struct Changes<'p> {
@@ -82,26 +79,7 @@ impl PlanView<'_> {
         for line in os_updates(plan, if depth >= Depth::Details { MOST_UPDATES } else { 2 }) {
             table += &format!("\n{}", self.layout.wrap("  ", &one_line(&line)));
         }
-        if depth >= Depth::Details && self.has_overlap() {
-            table += &format!("\n{}", self.layout.wrap("  ", OVERLAP));
-        }
         table
-    }
-
-    /// Returns whether a worker may begin before the applications of the previous one have recovered.
-    pub(super) fn has_overlap(&self) -> bool {
-        let plan = &*self.review.plan;
-        let mut drains: IndexMap<ScopeId, usize> = IndexMap::new();
-        for step in plan.steps.iter().filter(|step| step.drains() && step.work.is_wanted()) {
-            let node =
-                plan.lane_node(step.scope).and_then(|name| self.review.session.inventory.nodes.get(name));
-            if node.is_some_and(Node::is_worker)
-                && let Some(each) = plan.around(step.scope).find_map(|lane| plan.each_of(lane))
-            {
-                *drains.entry(each).or_default() += 1;
-            }
-        }
-        drains.into_iter().any(|(each, count)| count > 1 && plan.can_overlap(each))
     }
 
     /// Collects the steps that `is_meant` selects, for the rows of the table. A row is a stage, or one version if the stage has a

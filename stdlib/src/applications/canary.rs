@@ -2,13 +2,16 @@
 
 use engine::soak::ChosenPod;
 
-use super::controller::{self, Controller, Found, STATELESS_VOLUMES};
+use super::controller::{self, Controller, Found};
 use super::health::crashes::refuse_crashes;
 use super::health::evidence::watched_evidence;
 use super::prelude::*;
 use super::wait::obstacle::first_shortage;
 use super::wait::{Readiness, stale_cache, wait_until_ready};
 use super::watch::PodState;
+
+/// The volume types whose data does not outlive a pod.
+const STATELESS_VOLUMES: [&str; 6] = ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image"];
 
 /// Further volume types that tie no data to a replica: the drain has already moved it away from them once.
 const UNCLAIMED_VOLUMES: [&str; 2] = ["hostPath", "csi"];

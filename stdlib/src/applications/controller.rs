@@ -5,10 +5,6 @@ use kube::api::ListParams;
 use super::annotations::{self, HEALTH};
 use crate::verb::*;
 
-/// The volume types whose data does not outlive a pod.
-pub(super) const STATELESS_VOLUMES: [&str; 6] =
-    ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image"];
-
 /// The controller of a workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Controller {
@@ -16,8 +12,6 @@ pub(crate) struct Controller {
     pub(crate) wanted: Option<u32>,
     pub(super) is_deleted: bool,
     pub(crate) is_ignored: bool,
-    /// Whether no operator owns it, and its pods have no persistent volume. False if kup could not read it.
-    pub(super) is_plain: bool,
     /// Whether it has not acted on its newest `spec` yet.
     pub(super) is_behind: bool,
     /// Whether it is a StatefulSet that replaces all its pods after a change, without waiting for their deletion.
@@ -44,17 +38,12 @@ impl Controller {
         let observed = object["status"]["observedGeneration"].as_i64();
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         let failure = conditions.find(|one| one["reason"] == "FailedCreate" && one["status"] == "True");
-        let is_owned = metadata["ownerReferences"].as_array().is_some_and(|owners| !owners.is_empty());
-        let mut volumes = spec["template"]["spec"]["volumes"].as_array().into_iter().flatten();
-        let is_stateless =
-            volumes.all(|volume| STATELESS_VOLUMES.iter().any(|kind| !volume[*kind].is_null()));
 
         Controller {
             // CloudNativePG calls them instances.
             wanted: number("replicas").or_else(|| number("instances")),
             is_deleted: !metadata["deletionTimestamp"].is_null(),
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
-            is_plain: !is_owned && is_stateless,
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             rolls_itself: object["kind"] == "StatefulSet" && spec["updateStrategy"]["type"] != "OnDelete",
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),

@@ -9,11 +9,8 @@
 //! | Will this PDB ever allow an eviction? | [`Pdb::verdict`] |
 //! | May a pod be deleted past its PDB? | [`Counts::delays_deletion`] |
 //! | Does a pod wait for a sidecar injector? | [`InjectorOutage::holds_clients`] |
-//! | May the next node begin early? | [`Recovering::lets_next_begin`] |
 
 use std::time::Duration;
-
-use super::controller::{Controller, parts};
 
 /// How long the last pod stays although its replacement finds no node. The scheduler may only need another try.
 const NO_NODE: Duration = Duration::from_secs(30);
@@ -55,8 +52,6 @@ pub(crate) struct OwnPods {
 pub(crate) struct OtherDrains {
     /// The ready pods that they are about to evict.
     pub(crate) reserved: u32,
-    /// Whether one of them has let the next node begin, and still waits for the workload.
-    pub(crate) overlaps: bool,
 }
 
 /// Whether a workload lets the drain of a node begin.
@@ -122,27 +117,6 @@ impl InjectorOutage {
     /// Returns whether the pods that it covers stay. They leave if the wait could never end.
     pub(crate) fn holds_clients(self) -> bool {
         !self.is_unschedulable || (self.expects_node && !self.is_drain_awaited)
-    }
-}
-
-/// A workload that still lacks pods after its node is back in service.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Recovering<'w> {
-    /// `NAMESPACE/KIND/NAME`
-    pub(crate) name: &'w str,
-    pub(crate) controller: &'w Controller,
-    /// Whether its missing pods exist, and have a node.
-    pub(crate) is_scheduled: bool,
-    /// Whether these nodes have shown that they run pods.
-    pub(crate) is_on_proven_nodes: bool,
-}
-
-impl Recovering<'_> {
-    /// Returns whether the next node may begin without these pods. kup cannot know which workloads form one database, so it
-    /// waits for all that can have state.
-    pub(crate) fn lets_next_begin(self) -> bool {
-        let (_, kind, _) = parts(self.name);
-        kind == "Deployment" && self.controller.is_plain && self.is_scheduled && self.is_on_proven_nodes
     }
 }
 
@@ -213,10 +187,6 @@ impl Counts {
 
     /// Decides whether the drain of a node can begin. `is_awaited` says whether the run waits for the workload after another drain.
     pub(crate) fn cordon(&self, own: OwnPods, others: OtherDrains, is_awaited: impl Fn() -> bool) -> Cordon {
-        // A node that begins early must not cause more downtime than it would after the wait.
-        if others.overlaps && self.steady < self.need {
-            return Cordon::Recovering;
-        }
         if self.need == 1 && own.ready == 1 && self.available == 1 && self.keeps_last_pod() {
             return Cordon::KeepsLastPod;
         }
@@ -312,8 +282,6 @@ impl Counts {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     /// Returns a Deployment that has `ready` of its `size` pods.
@@ -332,28 +300,13 @@ mod tests {
                 "a quarter may be down",
                 deployment(8, 8),
                 1,
-                OtherDrains { reserved: 1, ..alone },
+                OtherDrains { reserved: 1 },
                 false,
                 Cordon::Proceed,
             ),
-            (
-                "but no more",
-                deployment(8, 8),
-                1,
-                OtherDrains { reserved: 2, ..alone },
-                false,
-                Cordon::TooFewReady,
-            ),
+            ("but no more", deployment(8, 8), 1, OtherDrains { reserved: 2 }, false, Cordon::TooFewReady),
             ("degraded", deployment(2, 3), 1, alone, false, Cordon::TooFewReady),
             ("the API enforces a PDB", with_pdb, 1, alone, false, Cordon::Proceed),
-            (
-                "not while nodes overlap",
-                with_pdb,
-                1,
-                OtherDrains { overlaps: true, ..alone },
-                false,
-                Cordon::Recovering,
-            ),
             ("last of two", Counts { need: 1, ..deployment(1, 2) }, 1, alone, false, Cordon::KeepsLastPod),
             ("a broken pod", deployment(2, 3), 0, alone, false, Cordon::Proceed),
             ("a starting replacement", deployment(2, 3), 0, alone, true, Cordon::Recovering),
@@ -415,27 +368,6 @@ mod tests {
             (1, false, PdbVerdict::Never),
         ] {
             assert_eq!(Pdb { remaining, required: 2, is_lifted }.verdict(), expected);
-        }
-    }
-
-    #[test]
-    fn only_a_plain_deployment_lets_the_next_node_begin() {
-        let allows = |name: &str, controller: Controller| {
-            Recovering { name, controller: &controller, is_scheduled: true, is_on_proven_nodes: true }
-                .lets_next_begin()
-        };
-        let with_volume = |kind: &str| {
-            let volumes = json!([{ "name": "tmp", "emptyDir": {} }, { "name": "data", kind: {} }]);
-            Controller::new(&json!({ "spec": { "template": { "spec": { "volumes": volumes } } } }))
-        };
-        let owned = json!({ "metadata": { "ownerReferences": [{ "kind": "CephCluster" }] } });
-
-        assert!(allows("shop/Deployment/web", with_volume("configMap")));
-        assert!(!allows("shop/StatefulSet/db", with_volume("configMap")));
-        assert!(!allows("shop/Deployment/mon-a", Controller::new(&owned)));
-        assert!(!allows("shop/Deployment/unreadable", Controller::default()));
-        for kind in ["persistentVolumeClaim", "hostPath", "nfs"] {
-            assert!(!allows("shop/Deployment/db", with_volume(kind)), "{kind}");
         }
     }
 

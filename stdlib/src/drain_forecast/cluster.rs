@@ -61,8 +61,6 @@ pub struct Cluster {
     owners: HashMap<String, AppId>,
     /// Whether the run waits for applications.
     pub(super) waits: bool,
-    /// See [`Plan::allows_overlap`].
-    pub(super) allows_overlap: bool,
     pub(super) read_at: Duration,
     daemon_sets: BTreeSet<String>,
     volumes: Volumes,

@@ -374,7 +374,6 @@ pub async fn of_plan(
     cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
     cluster.expect_waits_only(waits_at);
     cluster.expect_bypass(&turns);
-    cluster.allows_overlap = plan.allows_overlap();
     let given_up = cluster.give_up_last_pods(plan);
 
     // Without the right to read them, a run marks no node either.

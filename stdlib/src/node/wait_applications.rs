@@ -1,6 +1,6 @@
 //! `wait applications`: waits until all that worked before the drain of a node works again.
 
-use crate::applications::recovery::{self, moved, overlap};
+use crate::applications::recovery::{self, moved};
 use crate::applications::wait::next_wait;
 use crate::applications::{Drains, Watch};
 use crate::verb::*;
@@ -30,10 +30,9 @@ impl Action for WaitApplications {
             return Ok(Progress::Noted("no pods were evicted".into()));
         };
         let check = recovery::check_recovery(watch, gates, node).await;
-        let Some((mut reason, again)) = next_wait(watch, node, check).await? else {
+        let Some((reason, again)) = next_wait(watch, node, check).await? else {
             return Ok(Progress::Noted(moved::recovery_summary(watch, node)));
         };
-        reason.lets_next_begin = overlap::lets_next_begin(watch, node).await;
         Ok(pending(&Value::None, reason, again))
     }
 }

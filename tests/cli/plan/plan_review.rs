@@ -23,7 +23,6 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           control plane  cp1, cp2, cp3: one at a time                                 about 8m
           workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 47m
           the canary will be nearly empty (move pods back: `--set canary_pods=true`)
-          workers may overlap while stateless pods start (disable: `turn_off=overlap`)
 
         settings:
           target=v1.36.8 (--set)  soak=10m (--set)

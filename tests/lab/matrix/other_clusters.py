@@ -33,7 +33,6 @@ CLUSTERS = {
     "lost-server": {"WORKERS": ""},
     "servers-first": {"WORKERS": ""},
     "in-place": {"CPS": "cp1", "WORKERS": "w1"},
-    "overlap": {"CPS": "cp1", "WORKERS": "w1 w2 w3"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     "audit-policy": {"WORKERS": ""},
     **{row: {"LAYOUT": "calico", "CPS": "cp1"} for row in ["calico-upgrade", "calico-reboot", "blocked-vxlan", "bad-calico"]},

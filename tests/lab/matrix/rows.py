@@ -29,7 +29,6 @@ from node_test import node_test, texts_of_tests
 from one_server import one_server
 from one_upgrade import bad_single_node, begun_by_hand, downgraded_by_hand, old_proxy, same_command
 from other_clusters import broken_failover, hardened, ipv6, single_node, tutorial, two_servers
-from overlap import overlap
 from own_steps import own_steps
 from package_sources import own_repository, private_registry, single_node_runtime, ubuntu_runtime
 from runbook import runbook
@@ -295,7 +294,7 @@ ROWS = {
     + [single_node, two_servers, ipv6, broken_failover, tutorial, hardened, first_try, own_steps, leader_moves]
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands, logs]
-    + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, one_server, overlap]
+    + [bad_single_node, same_command, begun_by_hand, downgraded_by_hand, old_proxy, one_server]
     + [hidden_faults, rollout, pull_ahead, neglected, expired_quorum, lost_server, servers_first, in_place]
     + [calico_upgrade, calico_reboot, blocked_vxlan, bad_calico, audit_policy]
 }

@@ -123,7 +123,6 @@ impl<'p> Draft<'p> {
         let takes_nodes_out =
             self.plan.steps[first_step..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {
-            self.note_batch_of_loop(each, scope, one_by_one);
             self.limit_order(scope, &batch, &barriers, own_pace, &place.policies);
         }
     }

@@ -323,7 +323,6 @@ impl<'p> Draft<'p> {
             self.inner(ScopeKind::Task(name), &task.name, &place)
         };
         let gate = Gate::Scope(inner.scope);
-        self.note_batch_of_call(step);
         let mut inner_frame = self.frame_of_task(step, args, *slots, frame);
         // The steps of a standard module point to the line that calls them. The own tasks of a shipped playbook keep their lines.
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;

@@ -15,7 +15,6 @@ mod missing_facts;
 mod node_settings;
 mod node_state;
 mod node_tests;
-mod overlap;
 mod own_refusal;
 mod policies;
 mod pools;
@@ -115,17 +114,10 @@ fn expand_all(
     draft.plan.implies_first_workers = program.implies_first_workers;
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);
-    let uses_batch_setting = !draft.has_own_batch;
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
     let settings = Settings::new(|name| setting(name).map(|id| &values[*id as usize]));
-    plan.applications = Some(Settings {
-        of_nodes,
-        uses_batch_setting,
-        overlaps: !plan.turns_off("overlap"),
-        checkpoints: !plan.turns_off("checkpoints"),
-        ..settings
-    });
+    plan.applications = Some(Settings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
     Ok((plan, partial_sets))
 }
 
@@ -206,8 +198,6 @@ struct Draft<'p> {
     untested: Untested,
     /// The settings for applications that attachments give to nodes.
     node_settings: BTreeMap<String, NodeSettings>,
-    /// Whether a loop, a call or an attachment chooses the batch of workers.
-    has_own_batch: bool,
     /// The loops that have `canary=`, and no node.
     empty_canary_loops: Vec<ScopeId>,
     /// The loops over `hops()`.
@@ -325,7 +315,6 @@ impl<'p> Draft<'p> {
             effects: Effects::new(program),
             untested: Untested::default(),
             node_settings: BTreeMap::new(),
-            has_own_batch: false,
             empty_canary_loops: Vec::new(),
             hop_loops: Vec::new(),
             cluster: Cluster::new(program, inventory),

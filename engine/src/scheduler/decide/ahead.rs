@@ -1,5 +1,5 @@
 //! With a batch of one, the next node is prepared while the applications of the previous one recover. It only gets files that no
-//! running program uses, such as a new kubeadm. Each other step still waits until the previous lane has closed, or lends its place.
+//! running program uses, such as a new kubeadm. Each other step still waits until the previous lane has closed.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -116,10 +116,8 @@ impl Scheduler {
 
             // A run that only finishes its nodes takes no further one out of service.
             let open = self.state.queues[&each].iter().flat_map(|queue| &queue.open);
-            let mut open = open.filter(|other| {
-                self.failed_in_spare_places(each, std::iter::once(*other)) == 0
-                    && !self.only_needs_time(each, **other)
-            });
+            let mut open =
+                open.filter(|other| self.failed_in_spare_places(each, std::iter::once(*other)) == 0);
             if self.run.finishing.is_some() || open.any(|other| self.is_past_preparation(*other)) {
                 return true;
             }

@@ -145,9 +145,6 @@ impl Scheduler {
         if self.state.step(step).reason != reason {
             self.emit(Event::StepWaiting { step, attempt, reason: reason.clone() });
         }
-        if reason.lets_next_begin {
-            self.lend_place(step);
-        }
         self.prepare_next_node(step, &reason);
         self.end_needless_wait(step);
     }

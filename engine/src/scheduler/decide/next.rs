@@ -204,6 +204,12 @@ impl Scheduler {
         }
     }
 
+    /// Returns how many lanes of an `each` are open. This includes the failed ones.
+    pub(super) fn kept_places(&self, each: ScopeId) -> usize {
+        let record = self.state.scope(each);
+        record.lanes_opened - record.lanes_closed
+    }
+
     /// Returns whether an `each` can open another lane now.
     pub(super) fn has_place(&self, id: ScopeId) -> bool {
         let ScopeKind::Each(lanes) = &self.plan.scope(id).kind else { return false };

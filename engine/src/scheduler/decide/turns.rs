@@ -80,8 +80,7 @@ impl Scheduler {
                 in_pool[pool] += queue.open.len();
                 // A batch that the user has set for a pool is strict.
                 if !lanes.pools.has_own_windows {
-                    let free = self.failed_in_spare_places(id, queue.open.iter())
-                        + self.lent_places(id, queue.open.iter());
+                    let free = self.failed_in_spare_places(id, queue.open.iter());
                     in_pool[pool] -= free.min(queue.open.len());
                 }
             }

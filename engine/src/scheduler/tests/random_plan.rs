@@ -85,18 +85,14 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
         plan.windows.insert(Gate::Step(id), WINDOWS[id.0 as usize % 2].to_string());
     }
     if dice.chance(50) {
-        add_overlaps(&mut plan);
+        add_recoveries(&mut plan);
     }
     Arc::new(plan)
 }
 
-/// Turns the last step of some lanes into a wait for applications, during which the next lane may begin.
-fn add_overlaps(plan: &mut Plan) {
-    plan.applications = Some(crate::applications::Settings {
-        overlaps: true,
-        uses_batch_setting: true,
-        ..Default::default()
-    });
+/// Turns the last step of some lanes into a wait for applications.
+fn add_recoveries(plan: &mut Plan) {
+    plan.applications = Some(crate::applications::Settings::default());
     for (lane, steps) in plan.scope_ids().zip(plan.step_ranges()).collect::<Vec<_>>() {
         let (Some(node), Some(last)) = (plan.node_of(lane).map(str::to_string), steps.last()) else {
             continue;

@@ -136,9 +136,7 @@ impl World {
             Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                 let is_start = matches!(operation, Operation::Start { .. });
                 if self.plan.step(step).kind == dsl::program::Kind::Recovery {
-                    let mut reason = crate::problem::Reason::from("a pod is starting");
-                    reason.lets_next_begin = self.dice.chance(80);
-                    self.send(Input::Waiting(step, attempt, reason));
+                    self.send(Input::Waiting(step, attempt, "a pod is starting".into()));
                 }
                 // The failure may have happened before or after the change was made.
                 if failure.is_none() || self.dice.chance(50) {
@@ -352,17 +350,7 @@ impl World {
             left -= lanes.batches[window];
             window += 1;
         }
-        // After the canary, a lane that only waits for its pods lends its place, but only to the next batch.
-        let lends = |lane: &&ScopeId| {
-            let is_own_wait = |e: &Event| {
-                matches!(e, Event::StepWaiting { step, reason, .. }
-                    if reason.lets_next_begin && self.plan.step(*step).scope == **lane)
-            };
-            count(&is_own_wait) > 0 && count(&|e| *e == Event::ScopeClosed { scope: **lane }) == 0
-        };
-        let lent = if counted.is_empty() { 0 } else { lanes.lanes.iter().filter(lends).count() };
-        let batch = lanes.batches[window];
-        assert!(opened - closed < batch + lent.min(batch), "the window is exceeded");
+        assert!(opened - closed < lanes.batches[window], "the window is exceeded");
         if opened >= lanes.canary && lanes.canary > 0 {
             assert!(closed >= lanes.canary, "canaries first");
         }

@@ -8,7 +8,7 @@ use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
-use engine::inventory::{Inventory, Node};
+use engine::inventory::Inventory;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId, Undo};
 use engine::problem::{Awaited, Reason};
 use engine::scheduler::{Input, Operation, Scheduler};
@@ -316,13 +316,6 @@ impl Estimator<'_> {
                 course.estimate.delays.push((id, course.now - start));
                 self.finish_step(id, Some(0), answer, course);
             }
-        }
-
-        for id in self.timeline.as_mut().map(Timeline::lending_steps).unwrap_or_default() {
-            let node = self.scheduler.plan().step(id).recovered_node().unwrap_or_default();
-            let mut reason = Reason::default().awaiting(Awaited::Applications);
-            reason.lets_next_begin = self.inventory.nodes.get(node).is_some_and(Node::is_worker);
-            course.inputs.push_back(Input::Waiting(id, self.scheduler.state().step(id).attempt, reason));
         }
     }
 }

@@ -156,12 +156,11 @@ fn changed_values(
         let value = param.and_then(|param| given.value(&param.ty).ok());
         if let (Some(param), Some(value), Some(current)) = (param, &value, plan.params.get(&name)) {
             let is_default = saved.plan().origins.get(&name) == Some(&Origin::Default.to_string());
-            // An explicit `batch` also turns off the overlap of nodes.
-            if value == current && !(name == "batch" && is_default) {
+            if value == current {
                 continue;
             }
 
-            if value != current && is_from_other_checkout(saved, &given, &param.ty, current) {
+            if is_from_other_checkout(saved, &given, &param.ty, current) {
                 notes.push(format!("`{name}` has other paths, because the run began in another checkout"));
                 continue;
             }

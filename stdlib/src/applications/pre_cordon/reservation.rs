@@ -14,10 +14,7 @@ fn can_spare(state: &State, index: WorkloadId, node: &str, own: OwnPods, soon: u
     let workload = &state.pods.workloads[index];
     let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
     let own_reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
-    let others = OtherDrains {
-        reserved: soon + workload.reserved.saturating_sub(own_reserved),
-        overlaps: workload.overlapping_waits > 0 && !state.overlapping.contains_key(node),
-    };
+    let others = OtherDrains { reserved: soon + workload.reserved.saturating_sub(own_reserved) };
     let is_awaited = || workload.taken.keys().any(|other| other != node && is_active(state, other));
     counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == Cordon::Proceed
 }

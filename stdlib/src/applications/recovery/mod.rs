@@ -4,7 +4,6 @@
 pub(crate) mod all_workloads;
 pub(crate) mod moved;
 pub(crate) mod node;
-pub(crate) mod overlap;
 pub(crate) mod owners;
 
 use self::moved::recovering_workloads;

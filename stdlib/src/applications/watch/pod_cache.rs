@@ -243,8 +243,6 @@ pub(crate) struct Workload {
     ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
     pub(crate) taken: BTreeMap<String, u32>,
-    /// How many nodes wait for it after they have let the next one begin.
-    pub(crate) overlapping_waits: u32,
     /// The highest number of steady pods since the last eviction, and when it was reached.
     pub(crate) progress: (u32, Duration),
     /// When one of its pods last changed.

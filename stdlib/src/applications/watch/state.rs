@@ -53,21 +53,9 @@ pub(crate) struct Wait {
     pub(crate) healthy_since: Option<Duration>,
     /// How long it may make no progress, if its step has its own limit.
     pub(crate) limit: Option<Duration>,
-    pub(crate) overlap: Overlap,
     /// The last reason, and when kup made it.
     pub(crate) shown: Option<(Reason, Duration)>,
     pub(crate) lasting: LastingProblem,
-}
-
-/// Whether the next node may begin during a wait, as far as is known.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Overlap {
-    #[default]
-    Undecided,
-    /// The node itself is as healthy as before.
-    NodeIsHealthy,
-    /// A pod has failed. It can be Ready for a moment after each crash, so this lasts.
-    Never,
 }
 
 /// What the watch knows about the cluster.
@@ -93,10 +81,6 @@ pub(crate) struct State {
     pub(crate) back_since: HashMap<String, Duration>,
     /// The drained nodes, each with the time at which kup has read it.
     pub(crate) recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
-    /// The nodes that may have had no steady pod of an application since their last drain.
-    pub(crate) unproven: BTreeSet<String>,
-    /// The nodes that have let the next one begin, each with its workloads.
-    pub(crate) overlapping: FxHashMap<String, Vec<WorkloadId>>,
     /// The wait of each node or step.
     pub(crate) waits: FxHashMap<String, Wait>,
     /// The warnings about things that kup cannot watch, each with whether a step has shown it.
@@ -112,7 +96,6 @@ impl State {
             state.pods.workloads[index].history.clone_from(history);
         }
         state.notes.left_out_nodes.extend(state.inventory.excluded.iter().cloned());
-        state.unproven.extend(state.inventory.nodes.keys().cloned());
         for node in Vec::from_iter(state.notes.nodes.keys().cloned()) {
             state.note_changed(&node, now);
         }
@@ -121,14 +104,12 @@ impl State {
 
     /// Updates what follows from the note of a node.
     pub(crate) fn note_changed(&mut self, node: &str, now: Duration) {
-        self.note_overlapping(node);
         let note = self.notes.nodes.get(node);
         self.expected.remove(node);
         self.recent_nodes.remove(node);
         self.pods.reserve(node, note.is_some_and(|note| !note.is_back && !note.has_failed));
         if note.is_some_and(|note| note.is_back) {
             self.back_since.entry(node.to_string()).or_insert(now);
-            self.unproven.insert(node.to_string());
             return;
         }
 
@@ -137,23 +118,6 @@ impl State {
         if note.is_none() {
             self.waits.remove(node);
         }
-    }
-
-    /// Notes in the workloads of a node whether it has let the next one begin, and still waits for them.
-    pub(crate) fn note_overlapping(&mut self, node: &str) {
-        for index in self.overlapping.remove(node).unwrap_or_default() {
-            self.pods.workloads[index].overlapping_waits -= 1;
-        }
-
-        let Some(note) = self.notes.nodes.get(node).filter(|note| note.is_back && note.has_let_next_begin)
-        else {
-            return;
-        };
-        let workloads: Vec<WorkloadId> = note.takes.keys().map(|name| self.pods.add_name(name)).collect();
-        for index in &workloads {
-            self.pods.workloads[*index].overlapping_waits += 1;
-        }
-        self.overlapping.insert(node.to_string(), workloads);
     }
 
     /// Remembers that kup cannot watch something.

@@ -113,7 +113,7 @@ impl Timeline {
             let state = &self.apps[*app];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
-            let others = OtherDrains { reserved: reserved as u32, overlaps: state.left_recovering > 0 };
+            let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
             self.counts(*app).cordon(*own, others, is_awaited) != Cordon::Proceed
         };
@@ -485,10 +485,8 @@ impl Timeline {
         let pods = self.drained.get(&node).into_iter().flatten();
         let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
         if let Some(app) = apps.iter().find(|app| self.is_short(**app, node)) {
-            self.lend_place(node, &apps);
             return Next::Await(*app);
         }
-        self.end_lending(node, &apps);
 
         if let Some(record) = self.last_records.remove(&node) {
             self.records[record].forecast.recovery_ms = self.now - began;

@@ -4,7 +4,7 @@
 //! ```text
 //!   drains.rs    what kup does                 stalls.rs    what blocks a drain, and how the timeline continues
 //!   pods.rs      what the cluster does         records.rs   the forecast of each drain
-//!   turns.rs     a run without a plan          overlap.rs   when the next node begins during a recovery
+//!   turns.rs     a run without a plan
 //! ```
 //!
 //! All times are in milliseconds since the start of the run.
@@ -12,7 +12,6 @@
 mod certainty;
 mod drains;
 mod injectors;
-mod overlap;
 mod pods;
 mod records;
 mod stalls;
@@ -76,12 +75,6 @@ pub struct Timeline {
     proxies_at: u64,
     /// When the last pod that is starting will be Ready, of those for which a run waits.
     all_ready_at: u64,
-    /// The nodes whose applications only need time, so that the next node may begin.
-    lending: BTreeSet<NodeId>,
-    /// When a node can join them at the earliest, if it waits for a first steady pod on some node.
-    lends_at: HashMap<NodeId, u64>,
-    /// The lending nodes that the estimate does not know yet.
-    new_lending: Vec<NodeId>,
     /// The nodes whose task has just ended.
     ended: Vec<NodeId>,
     seen: Seen,
@@ -177,8 +170,6 @@ struct AppState {
     reserved: usize,
     /// The ready pods on nodes whose drain begins soon.
     expected: usize,
-    /// How many of its pods belong to nodes that have let the next one begin, and still wait.
-    left_recovering: usize,
     /// How many ready pods each drained node takes.
     taken: BTreeMap<NodeId, usize>,
     changed_at: u64,
@@ -338,7 +329,7 @@ impl Timeline {
 
         // A node that waits here can get its turn sooner in the run, where pods land elsewhere.
         let waiting = self.tasks.keys().filter(|node| !self.drained.contains_key(node)).count();
-        let busy = (self.drained.len() + waiting).saturating_sub(self.lending.len());
+        let busy = self.drained.len() + waiting;
         self.seen.most_nodes = self.seen.most_nodes.max(busy);
     }
 
@@ -394,14 +385,6 @@ impl Timeline {
     /// Lets the time pass. Returns the steps that have ended.
     pub fn advance(&mut self, now: u64) -> Vec<StepId> {
         self.pass_until(now).iter().filter_map(|node| self.steps.remove(node)).collect()
-    }
-
-    /// Returns the waits for applications that let the next node begin since the last call.
-    pub fn lending_steps(&mut self) -> Vec<StepId> {
-        std::mem::take(&mut self.new_lending)
-            .iter()
-            .filter_map(|node| self.steps.get(node).copied())
-            .collect()
     }
 
     /// Lets the time pass. Returns the nodes whose task has ended.
