@@ -226,6 +226,9 @@ pub struct Noted {
     /// The revisions of all workloads before the run's first change.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revisions: BTreeMap<String, Vec<String>>,
+    /// The Job or other owner of each pod that its drain has evicted before the end of its work.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost_jobs: Vec<String>,
     /// When the run has changed the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<ChangeTime>,

@@ -74,6 +74,8 @@ pub struct Harm {
     pub periods: IndexMap<String, Vec<Period>>,
     /// How often kup has stopped and continued. It has measured nothing in between.
     pub gaps: u32,
+    /// How many running pods of each Job the drains have evicted.
+    pub lost_jobs: IndexMap<String, u32>,
     /// The workloads that have had an incident.
     history: IndexMap<String, History>,
     /// The workloads that lacked pods in the cluster baseline.
@@ -146,6 +148,9 @@ impl Harm {
                 periods.push(Period { state, from, to: None });
             }
             Event::ApplicationsNoted(noted) => {
+                for name in &noted.lost_jobs {
+                    *self.lost_jobs.entry(name.clone()).or_default() += 1;
+                }
                 for (name, history) in &noted.history {
                     if history.unrelated == Some(Cause::ApiOutage) && !history.has_crashed() {
                         self.restarted_at.insert(name.clone(), at);

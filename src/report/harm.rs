@@ -42,6 +42,9 @@ pub(crate) struct HarmLine {
     /// How often each workload has crashed that was stable before.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     crashes: IndexMap<String, u32>,
+    /// How many running pods of each Job were evicted.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    lost_jobs: IndexMap<String, u32>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -114,6 +117,7 @@ impl HarmLine {
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
             until: None,
+            lost_jobs: harm.lost_jobs.clone(),
             unrelated: harm
                 .unrelated()
                 .into_iter()
@@ -150,6 +154,12 @@ impl HarmLine {
             missing.iter().map(|line| (line.workload.clone(), line.text())).collect();
         rows.extend(self.addresses.iter().map(|line| (line.address.clone(), line.text())));
         rows.extend(recovered.iter().map(|line| (line.workload.clone(), line.text())));
+        for (name, pods) in &self.lost_jobs {
+            rows.push((
+                name.clone(),
+                format!("lost work: {} evicted while running", count(*pods as usize, "pod")),
+            ));
+        }
         for (name, times) in &self.crashes {
             rows.push((
                 name.clone(),

@@ -90,7 +90,7 @@ pub fn actions() -> Actions {
         .with_quarantine(Arc::new(node::drain::left_out::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
         .with_pending_changes(Arc::new(commands::pending_changes::Records))
-        .with_applications(applications::new)
+        .with_applications(|run| applications::new(run, drain_forecast::foresee_preemptions))
         .with_node_tests(new_tests, Arc::new(soak::CanarySoaker))
         .with_usual_logs(health::usual_logs::find)
 }

@@ -122,6 +122,15 @@ pub(crate) fn has_equal_pods(kind: &str) -> bool {
     matches!(kind, "Deployment" | "ReplicaSet" | "ReplicationController" | "Rollout")
 }
 
+/// Returns whether the pods of a kind of owner run to an end. The restart policy alone does not show this: Longhorn and KubeVirt
+/// restart their pods themselves. `Pod` stands for a pod without an owner, and for the executors of Spark.
+pub(crate) fn is_known_to_end(kind: &str) -> bool {
+    // The names cover the Jobs of Kubeflow and Volcano, and the TaskRun of Tekton.
+    kind.ends_with("Job")
+        || kind.ends_with("Run")
+        || matches!(kind, "Pod" | "Workflow" | "SparkApplication" | "EphemeralRunner")
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};

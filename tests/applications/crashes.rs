@@ -268,3 +268,33 @@ async fn a_rollout_that_works_on_unchanged_nodes_does_not_excuse_crashes() {
     trial.expect(trial.begin().await, Outcome::Paused);
     trial.status_has(&["shop/java keeps crashing"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_has_never_worked_holds_nothing_after_its_move() {
+    let workloads =
+        [r#"name = "abandoned", replicas = 3"#, r#"name = "db", kind = "StatefulSet", startup = "1m""#];
+    let trial = Trial::new(&shape(2, &workloads)).await;
+    let mut broken = trial.world(|world| pods(world, "abandoned"))[0]["metadata"]["uid"].clone();
+    let (mut known, mut due) = (HashSet::new(), Duration::ZERO);
+    // One pod and its successors are Ready for a moment at their first start, and then never again.
+    trial.follow(move |world| {
+        let all = pods(world, "abandoned");
+        if all.iter().all(|pod| pod["metadata"]["uid"] != broken) {
+            let Some(new) = all.iter().find(|pod| !known.contains(&text(&pod["metadata"]["uid"]))) else {
+                return;
+            };
+            broken = new["metadata"]["uid"].clone();
+        }
+        known.extend(all.iter().map(|pod| text(&pod["metadata"]["uid"])));
+        let pod = all.iter().find(|pod| pod["metadata"]["uid"] == broken).unwrap();
+        if pod["status"]["phase"] == "Running" && world.now() >= due {
+            due = world.now() + Duration::from_secs(2);
+            set_running(world, pod, true);
+            set_running(world, pod, false);
+        }
+    });
+    tokio::time::sleep(Duration::from_secs(30)).await;
+
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(!trial.journal().contains("abandoned crashed on"));
+}

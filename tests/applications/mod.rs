@@ -4,6 +4,7 @@
 mod addons;
 mod admission;
 mod blocked_drains;
+mod busy_clusters;
 mod bypass;
 mod checkpoints;
 mod crashes;

@@ -66,7 +66,7 @@ async fn a_node_waits_for_the_applications_that_it_holds() {
     let budget = r#"budget = [{ namespace = "shop", name = "db", min_available = 1 }]"#;
     let trial = plan(&format!("{}{budget}\n", cluster(&[], &[database]))).await;
     let lowest = trial.lowest("db");
-    assert_eq!(overlaps(&trial).await, [("w4", "w3"), ("w5", "w4")]);
+    assert_eq!(overlaps(&trial).await, []);
     assert_eq!(lowest(), 2);
 }
 

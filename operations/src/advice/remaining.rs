@@ -92,6 +92,10 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     finished.retain(|node| !open.contains(node));
 
     let mut lines = Vec::new();
+    let joined = not_included_later(cx, saved, saved.summary().joined.clone());
+    if is_done && !joined.is_empty() {
+        lines.push(format!("left to do: {}, which joined during the run", joined.join(", ")));
+    }
     if !finished.is_empty() {
         lines.push(format!("excluded: {}; completed by a later run", finished.join(", ")));
     }

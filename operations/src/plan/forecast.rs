@@ -9,9 +9,10 @@ use engine::plan::Plan;
 use runtime::readonly::read_only;
 use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Replacement, Seen};
 
-use crate::plan::estimate::{Durations, Estimate};
+use crate::plan::estimate::{Durations, Estimate, about};
 use crate::plan::planning::Planned;
 use crate::plan::timetable::Timetable;
+use crate::wording::first_of;
 
 /// What a run without faults will do.
 pub struct Forecast {
@@ -19,6 +20,8 @@ pub struct Forecast {
     pub drains: PlanForecast,
     /// Its times. `None` if it changes nothing.
     pub times: Option<Timetable>,
+    /// The PDBs that set its pace, and the time that relaxing them would save.
+    pub(crate) slow_budgets: Option<String>,
     /// The durations of its steps.
     pub(crate) durations: Durations,
 }
@@ -26,7 +29,8 @@ pub struct Forecast {
 impl Forecast {
     /// Reads the pods, and plays the run through.
     pub(crate) async fn of(planned: &Planned, durations: Durations) -> Forecast {
-        let mut forecast = Forecast { drains: drains_of(planned).await, times: None, durations };
+        let mut forecast =
+            Forecast { drains: drains_of(planned).await, times: None, slow_budgets: None, durations };
         if planned.plan.has_work() {
             forecast.play_through(planned);
         }
@@ -66,10 +70,29 @@ impl Forecast {
             [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
         self.drains.conclude(plan, inventory, &planned.session.playbook_dir, &seen);
 
+        self.slow_budgets = self.slow_budgets(planned, &usual);
+
         // Keep the waits for pods, for later estimates that have no timeline.
         self.durations.delays =
             usual.delays.iter().map(|(id, time)| (plan.step(*id).key.clone(), *time)).collect();
         self.times = Some(Timetable::new(planned, self, &usual, &others));
+    }
+
+    fn slow_budgets(&self, planned: &Planned, usual: &Estimate) -> Option<String> {
+        const WORTH_SAYING: u64 = 10 * 60_000;
+
+        let (names, timeline) = self.drains.with_relaxed_budgets(usual.work.max(2 * WORTH_SAYING) / 2)?;
+        let relaxed = self.durations.estimate(
+            &planned.plan,
+            &planned.session.inventory,
+            Some(timeline),
+            Pace::Usual,
+            None,
+        )?;
+        let saved =
+            usual.end.checked_sub(relaxed.end).filter(|saved| *saved >= WORTH_SAYING.max(usual.work / 10))?;
+        let (subject, names) = (if names.len() == 1 { "a PDB sets" } else { "PDBs set" }, first_of(&names));
+        Some(format!("{subject} the pace: {names}; `maxUnavailable: 25%` would save {}", about(saved)))
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) fn all(request: &RunRequest, review: &PlanReview) -> Vec<(NoteKind, S
 fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     let plan = &review.plan;
     let mut all = windows::notes(review, request.environment.is_real());
+    all.extend(review.forecast.slow_budgets.clone());
     all.extend(unpatched::note(plan, &review.session.inventory));
     for Accepted { finding, .. } in
         plan.accepted.iter().filter(|accepted| !accepted.found && !request.file_accepts(accepted))

@@ -126,6 +126,8 @@ pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<Overrun>
         "the run fits if you start it after that time".to_string()
     } else if let Some(batch) = review.batch_that_fits(program, now) {
         format!("the run fits with `--set batch={batch}`")
+    } else if let Some(budgets) = &review.forecast.slow_budgets {
+        format!("the run needs a longer window, and {budgets}")
     } else {
         "the run needs a longer window".to_string()
     };

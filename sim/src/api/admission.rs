@@ -61,6 +61,10 @@ pub(crate) fn admit_from_controller(world: &World, new: &mut Value) -> Result<()
 
 /// Changes or refuses a new pod. `minor` is the version that the apiserver behaves like.
 pub(super) fn admit(world: &World, new: &mut Value, creator: Creator, minor: u16) -> Result<(), ApiError> {
+    let class = object::field_in(new, "spec", "priorityClassName").as_str();
+    if let Some(class) = class.and_then(|name| world.store.get("priorityclasses", "", name)) {
+        new["spec"]["priority"] = class["value"].clone();
+    }
     call_webhooks(world, "mutatingwebhookconfigurations", new, creator)?;
     if creator != Creator::Controller {
         validate(new)?;

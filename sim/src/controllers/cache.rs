@@ -33,6 +33,8 @@ pub(super) struct Cache {
     pub(super) on_nodes: Vec<i64>,
     /// The resources in use on each node.
     pub(super) used: Vec<Resources>,
+    /// The lowest priority that a pod has had, but at most 0.
+    pub(super) lowest_priority: i64,
     /// Pods that are not scheduled yet.
     pub(super) unbound: BTreeSet<Key>,
 }
@@ -131,6 +133,7 @@ impl Cache {
     /// Applies a change of a pod. Returns the index of its owner if its summary has changed.
     pub(super) fn pod_changed(&mut self, change: &Change) -> Option<usize> {
         let object = change.object();
+        self.lowest_priority = self.lowest_priority.min(super::preemption::priority(object));
         let new = (change.kind != ChangeKind::Deleted).then(|| {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
             Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))

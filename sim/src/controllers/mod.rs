@@ -12,6 +12,7 @@ mod budget;
 mod cache;
 mod daemon_set;
 pub(crate) mod endpoints;
+mod preemption;
 mod refusals;
 mod scheduler;
 mod spread;

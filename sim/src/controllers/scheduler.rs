@@ -7,6 +7,7 @@ use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
 use super::cache::{Cache, Node, Resources};
+use super::preemption::{make_room, priority};
 use super::spread;
 use crate::clock::stamp_before;
 use crate::node::symptoms::new_apiserver;
@@ -165,14 +166,27 @@ impl<'a> Round<'a> {
     pub(super) fn bind_all(&mut self, world: &mut World) {
         let cache = self.cache;
         let now = world.clock.stamp();
-        for (namespace, name) in &cache.unbound {
+        let mut unbound = Vec::from_iter(&cache.unbound);
+        unbound.sort_by_cached_key(|(namespace, name)| {
+            world.store.get("pods", namespace, name).map(|pod| -priority(pod))
+        });
+        // The room that a preemption makes is reserved. Here, all pods with a lower priority wait for that moment.
+        let mut nominated = i64::MIN;
+        for (namespace, name) in unbound {
             let Some(object) = world.store.get("pods", namespace, name).cloned() else { continue };
             let Some(summary) = cache.pod(namespace, name) else { continue };
             let host = match wanted_node(&object) {
+                None if priority(&object) < nominated => continue,
                 Some(wanted) => Some(wanted).filter(|wanted| fits_on(world, cache, &object, wanted)),
                 None => self.select(world, &object, summary.owner, summary.needs).map(|(_, host)| host),
             };
             let Some(host) = host else {
+                if priority(&object) > cache.lowest_priority && wanted_node(&object).is_none() {
+                    let suits = self.suitable_nodes(world, &object);
+                    if make_room(world, cache, &object, |index| suits.contains(&index)) {
+                        nominated = priority(&object);
+                    }
+                }
                 let message = format!("0/{} nodes are available: no node fits the pod.", cache.sorted.len());
                 world.store.update("pods", namespace, name, |p| {
                     object::set_condition(p, ("PodScheduled", "False", "Unschedulable", &message), &now);
@@ -229,6 +243,19 @@ impl<'a> Round<'a> {
         Some((index, best.name))
     }
 
+    /// Returns the nodes that would take a pod if they had room. Its owner must be the last one that was counted.
+    fn suitable_nodes(&self, world: &World, object: &Value) -> Vec<usize> {
+        let (volumes, keeps_spread) =
+            (volume_terms(world, object), spread::filter(world, self.cache, object));
+        let suits = |index: &usize| {
+            let is_free = !wants_own_node(object) || self.same[*index] == 0;
+            self.cache
+                .node_at(*index)
+                .is_some_and(|(_, node)| is_free && keeps_spread(node) && reaches(&volumes, node))
+        };
+        self.cache.sorted.iter().copied().filter(suits).collect()
+    }
+
     /// Counts the pods of an owner on each node, unless the last pod had the same owner.
     fn count_pods_of(&mut self, owner: usize) {
         if self.same_for == Some(owner) {
@@ -263,10 +290,7 @@ impl<'a> Round<'a> {
             if pods as i64 >= node.room || (wants_own_node && others > 0) || !keeps_spread(node) {
                 continue;
             }
-            if !volumes
-                .iter()
-                .all(|terms| object::items(terms).any(|term| label_selector::selects(term, &node.labels)))
-            {
+            if !reaches(&volumes, node) {
                 continue;
             }
             if let Allowed::Unknown = allowed[index] {
@@ -319,6 +343,10 @@ fn volume_terms<'w>(world: &'w World, object: &Value) -> Vec<&'w Value> {
         }
     }
     all
+}
+
+fn reaches(volumes: &[&Value], node: &Node) -> bool {
+    volumes.iter().all(|terms| object::items(terms).any(|term| label_selector::selects(term, &node.labels)))
 }
 
 /// Returns the number of pods on each node, by its index. This round has already created and deleted pods that the cache does not

@@ -12,6 +12,7 @@ pub(crate) struct Controller {
     pub(crate) wanted: Option<u32>,
     pub(super) is_deleted: bool,
     pub(crate) is_ignored: bool,
+    pub(crate) has_emptydir: bool,
     /// Whether it has not acted on its newest `spec` yet.
     pub(super) is_behind: bool,
     /// Whether it is a StatefulSet that replaces all its pods after a change, without waiting for their deletion.
@@ -44,6 +45,7 @@ impl Controller {
             wanted: number("replicas").or_else(|| number("instances")),
             is_deleted: !metadata["deletionTimestamp"].is_null(),
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
+            has_emptydir: has_emptydir(spec),
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             rolls_itself: object["kind"] == "StatefulSet" && spec["updateStrategy"]["type"] != "OnDelete",
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
@@ -58,6 +60,15 @@ impl Controller {
     pub(crate) fn surges(&self, setting: bool) -> bool {
         self.wanted == Some(1) && self.may_surge && self.surge.unwrap_or(setting)
     }
+}
+
+/// Returns whether the pod template in a `spec` has an emptyDir.
+pub(crate) fn has_emptydir(spec: &Json) -> bool {
+    spec["template"]["spec"]["volumes"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|volume| !volume["emptyDir"].is_null())
 }
 
 /// Returns whether the annotation of a Deployment would give its only pod a second one, and it does not have it yet.
@@ -122,7 +133,7 @@ async fn plural_of(kube: &kube::Client, root: &str, kind: &str, what: &str) -> R
 }
 
 /// Splits a name into its namespace, its kind and the name in the API.
-pub(super) fn parts(name: &str) -> (&str, &str, &str) {
+pub(crate) fn parts(name: &str) -> (&str, &str, &str) {
     let mut parts = name.splitn(3, '/');
     let mut next = || parts.next().unwrap_or_default();
     (next(), next(), next())

@@ -22,7 +22,7 @@
 pub(crate) mod admission;
 pub(crate) mod annotations;
 pub(crate) mod canary;
-mod controller;
+pub(crate) mod controller;
 mod downtime;
 pub(crate) mod eviction;
 pub mod gates;
@@ -52,6 +52,7 @@ use self::health::history::Recorder;
 use self::informer::Informer;
 use self::load_balancers::LoadBalancers;
 use self::pre_cordon::PreCordon;
+use self::pre_cordon::preemption::Foresee;
 use self::pre_cordon::reservation::least_blocked;
 use self::recovery::check_recovery;
 use self::wait::wait_until_ready;
@@ -73,7 +74,7 @@ pub(crate) struct Drains {
 }
 
 /// Creates the parts for a run, unless it has nothing to watch.
-pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
+pub(crate) fn new(run: WatchedRun, foresee: Foresee) -> Option<Arc<dyn Applications>> {
     let is_resumed = run.notes.changes.has_begun;
     let watch = Arc::new(Watch::new(run)?);
     if watch.drains.is_empty() && !watch.measures && !watch.awaits_workloads() {
@@ -86,7 +87,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     let balancers = Arc::new(LoadBalancers::new(watch.clone()));
     Some(Arc::new(Drains {
         informer: Informer { watch: watch.clone(), history, downtime, is_resumed },
-        pre_cordon: PreCordon::new(watch.clone(), gates.clone(), balancers.clone()),
+        pre_cordon: PreCordon::new(watch.clone(), gates.clone(), balancers.clone(), foresee),
         evictions: Evictions::new(watch.clone()),
         attachments: tokio::sync::Mutex::default(),
         watch,

@@ -30,6 +30,8 @@ pub(crate) struct Counts {
     /// Those of them that have been Ready for long enough.
     pub(crate) steady: u32,
     pub(crate) has_budget: bool,
+    /// How many pods its PDB lets be missing, if drains queue for it.
+    pub(crate) spare: Option<u32>,
     pub(crate) has_equal_pods: bool,
     /// Whether kup waits for it.
     pub(crate) is_protected: bool,
@@ -63,6 +65,8 @@ pub(crate) enum Cordon {
     /// It has not recovered from another drain.
     Recovering,
     TooFewReady,
+    /// Other cordoned nodes already wait for all that its PDB allows.
+    Queued,
 }
 
 /// A pod that a drain wants to evict. The forecast leaves out the facts that depend on timing.
@@ -190,8 +194,13 @@ impl Counts {
         if self.need == 1 && own.ready == 1 && self.available == 1 && self.keeps_last_pod() {
             return Cordon::KeepsLastPod;
         }
-        if self.need == 0 || self.has_budget {
+        if self.need == 0 {
             return Cordon::Proceed;
+        }
+        if self.has_budget {
+            // The API has no queue, so one of many drains could lose against the others for ever.
+            let is_booked = self.spare.is_some_and(|spare| others.reserved >= spare.max(1));
+            return if is_booked && own.ready > 0 { Cordon::Queued } else { Cordon::Proceed };
         }
         if own.ready == 0 {
             // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
@@ -293,7 +302,7 @@ mod tests {
     #[test]
     fn a_node_is_cordoned_only_if_its_workloads_can_spare_its_pods() {
         let alone = OtherDrains::default();
-        let with_pdb = Counts { has_budget: true, ..deployment(2, 3) };
+        let with_pdb = Counts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
         for (what, counts, here, others, is_awaited, expected) in [
             ("all pods on the node", deployment(3, 3), 3, alone, false, Cordon::Proceed),
             (
@@ -307,6 +316,8 @@ mod tests {
             ("but no more", deployment(8, 8), 1, OtherDrains { reserved: 2 }, false, Cordon::TooFewReady),
             ("degraded", deployment(2, 3), 1, alone, false, Cordon::TooFewReady),
             ("the API enforces a PDB", with_pdb, 1, alone, false, Cordon::Proceed),
+            ("another drain waits for it", with_pdb, 1, OtherDrains { reserved: 1 }, false, Cordon::Queued),
+            ("but not for a broken pod", with_pdb, 0, OtherDrains { reserved: 1 }, false, Cordon::Proceed),
             ("last of two", Counts { need: 1, ..deployment(1, 2) }, 1, alone, false, Cordon::KeepsLastPod),
             ("a broken pod", deployment(2, 3), 0, alone, false, Cordon::Proceed),
             ("a starting replacement", deployment(2, 3), 0, alone, true, Cordon::Recovering),

@@ -19,6 +19,8 @@ pub(super) struct App {
     pub(super) controller: Controller,
     /// Whether a person has accepted that a drain evicts its last ready pod.
     pub(super) may_stop: bool,
+    /// Whether a person has accepted that it loses pods.
+    pub(super) may_be_preempted: bool,
     /// Whether its pods end by themselves.
     pub(super) is_job: bool,
     /// Whether its pods have an identity: they belong to a StatefulSet or to an operator.
@@ -68,6 +70,7 @@ impl App {
             available: self.ready as u32,
             steady: self.ready as u32,
             has_budget: self.has_budget && !self.is_bypassed,
+            spare: None,
             has_equal_pods: !self.is_stateful && !self.is_bypassed,
             is_protected: self.is_awaited,
             may_stop: self.may_stop,

@@ -138,6 +138,16 @@ impl BudgetState {
         };
     }
 
+    /// Returns why it could never be met with another number of pods.
+    pub(super) fn never_with(&self, pods: i32) -> Option<String> {
+        never(&self.spec, pods)
+    }
+
+    /// Continues as if it let a quarter of its pods be missing.
+    pub(super) fn relax(&mut self) {
+        self.change.needed = Some(self.needed.min(self.expected * 3 / 4));
+    }
+
     /// Returns whether some of its pods do not exist.
     pub(super) fn lacks_pods(&self) -> bool {
         self.pods < self.expected

@@ -82,6 +82,9 @@ pub(super) struct PodState {
     /// Its node. A pod that waits for a node has none.
     pub(super) node: Option<NodeId>,
     pub(super) demand: Demand,
+    pub(super) priority: i32,
+    /// The same, unless it never preempts other pods.
+    pub(super) preempts: Option<i32>,
     /// The budgets that select it.
     pub(super) budgets: Vec<BudgetId>,
     /// Whether it is Ready while it has a node, after its start. A pod that is still starting will be Ready before the run.
@@ -197,6 +200,8 @@ impl Cluster {
             app,
             node,
             demand,
+            priority: spec.priority.unwrap_or(0),
+            preempts: spec.priority.filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
             budgets,
             is_ready,
             is_starting: false,
@@ -432,11 +437,11 @@ impl Cluster {
     /// Lets the drains evict the last ready pods that a plan gives up. Returns the accepted findings with which it does so.
     pub(super) fn give_up_last_pods(&mut self, plan: &Plan) -> Vec<String> {
         let mut accepted = Vec::new();
-        for app in self.apps.values_mut() {
-            if app.has_last_pod() && plan.acceptance(&app.finding()).is_some() {
-                app.may_stop = true;
-                accepted.push(app.finding());
-            }
+        let preempts = self.pods.iter().any(|pod| pod.preempts > Some(0) && !pod.stays);
+        for app in self.apps.values_mut().filter(|app| plan.acceptance(&app.finding()).is_some()) {
+            app.may_be_preempted = true;
+            accepted.extend((app.has_last_pod() || preempts).then(|| app.finding()));
+            app.may_stop |= app.has_last_pod();
         }
         accepted
     }

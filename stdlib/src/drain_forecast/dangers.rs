@@ -14,6 +14,7 @@ use super::doubts::{Doubts, Obstacle};
 use super::ids::{AppId, NodeId};
 use super::timeline::{Pause, Seen, Timeout};
 use super::{DrainForecast, DrainVerdict, Pace};
+use crate::applications::pre_cordon::preemption;
 use crate::finding::DATA_LOSS;
 use crate::node::drain::losses::{Decision, Loss, LossKind, Losses};
 
@@ -107,20 +108,9 @@ impl Played<'_> {
 
     /// Returns a danger for each application and cause at which the run pauses at some pace, or can pause with bad luck.
     fn pauses(&self) -> Vec<Danger> {
-        let floors = self.cluster.floors();
         let mut nodes: BTreeMap<(AppId, Pause), BTreeSet<NodeId>> = BTreeMap::new();
         for (key, at) in self.all.iter().flat_map(|seen| &seen.pauses) {
             nodes.entry(*key).or_default().extend(at);
-        }
-
-        // The scheduler can put more pods on one node than it has in the timelines.
-        for (index, app) in self.cluster.all_apps() {
-            if app.counts().has_budget
-                && let Some(timeout) = self.timeout(index)
-                && self.longest_drain(index, floors[index.0]) > timeout.ms
-            {
-                nodes.entry((index, Pause::Budget)).or_default();
-            }
         }
 
         // The forecast of a blocked drain has the exact change that helps.
@@ -131,29 +121,25 @@ impl Played<'_> {
             Pause::Blocked => !is_explained,
             // A longer timeout would not help.
             Pause::Budget => !blocked.contains(app),
-            Pause::SlowStop | Pause::NoNode | Pause::Displaced | Pause::LastPod => true,
+            Pause::SlowStop | Pause::NoNode | Pause::Displaced | Pause::Preempted | Pause::LastPod => true,
         });
 
         let mut dangers = Vec::new();
         for ((app, cause), nodes) in nodes {
-            dangers.extend(self.pause((app, cause), &nodes, floors[app.0]));
+            dangers.extend(self.pause((app, cause), &nodes));
         }
         dangers
     }
 
-    /// Describes one pause, with its fix. `floor` is how many ready pods the application keeps.
+    /// Describes one pause, with its fix.
     /// Returns `None` if no drain has a timeout for the application.
-    fn pause(
-        &self,
-        (index, cause): (AppId, Pause),
-        nodes: &BTreeSet<NodeId>,
-        floor: usize,
-    ) -> Option<Danger> {
+    fn pause(&self, (index, cause): (AppId, Pause), nodes: &BTreeSet<NodeId>) -> Option<Danger> {
         let app = &self.cluster.apps[index];
         let timeout = self.timeout(index)?;
         let limit = duration(timeout.ms);
         let obstacle = match cause {
-            Pause::Budget | Pause::SlowStop => Obstacle::Spec,
+            // No pod stays Pending before a preemption, so an autoscaler adds no node.
+            Pause::Budget | Pause::SlowStop | Pause::Preempted => Obstacle::Spec,
             Pause::NoNode | Pause::Displaced | Pause::Blocked => Obstacle::Room,
             Pause::LastPod => Obstacle::Health,
         };
@@ -169,13 +155,10 @@ impl Played<'_> {
         let (why, fix) = match cause {
             Pause::Budget => {
                 let start = duration(app.start_ms());
-                // Each of its pods can go before the one for which a drain waits.
-                let at_once = (app.need - floor).max(1) as u64;
-                let time_for_all = (app.need as u64).div_ceil(at_once) * slowest_move(app);
                 let why = format!(
                     "its PDB blocks the drain until new pods are Ready. Each takes {start} to start, and the drain times out after {limit}"
                 );
-                (why, self.longer_drain(timeout, time_for_all + app.grace * 1000))
+                (why, self.longer_drain(timeout, slowest_move(app)))
             }
             Pause::SlowStop => {
                 let grace = duration(app.grace * 1000);
@@ -194,6 +177,10 @@ impl Played<'_> {
                     None => "add or uncordon a node that can run them".into(),
                 };
                 ("its new pods would stay Pending".to_string(), fix)
+            }
+            Pause::Preempted => {
+                let by = self.all.iter().find_map(|seen| seen.preemptions.get(&index))?;
+                (preemption::why(&self.cluster.apps[*by].name), preemption::fix(&app.workload))
             }
             Pause::Blocked => (
                 "its PDB blocks the eviction of its pods".to_string(),
@@ -249,17 +236,6 @@ impl Played<'_> {
         // A later command may replace a deleted node before the run waits for its pods.
         let may_pass = self.is_by_provider || (drain.leaves && !self.doubts.left.contains(&obstacle));
         self.doubts.certain_at(&drain.step, obstacle).filter(|_| !may_pass)
-    }
-
-    /// Returns how long the budget of an application can hold a drain that runs alone.
-    fn longest_drain(&self, index: AppId, floor: usize) -> u64 {
-        let app = &self.cluster.apps[index];
-        let pods =
-            app.most_on_node(self.all.iter().map(|seen| seen.apps[index].most_on_node).max().unwrap_or(0));
-        // The last pod waits for kup, and the timeout does not run meanwhile.
-        let is_held = floor > 1 || !app.is_awaited;
-        let waits = if is_held { pods.div_ceil((app.need - floor).max(1)).saturating_sub(1) } else { 0 };
-        waits as u64 * (Pace::Usual.of_start(app.start_ms()) + app.settle())
     }
 
     fn timeout(&self, app: AppId) -> Option<Timeout> {

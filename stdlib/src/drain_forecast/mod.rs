@@ -19,11 +19,13 @@ mod dangers;
 mod doubts;
 mod ids;
 mod impact;
+mod later_pods;
 mod losses;
 mod order;
 mod owners;
 mod pace;
 mod placement;
+mod preemption;
 mod stranded;
 #[cfg(test)]
 mod tests;
@@ -68,6 +70,7 @@ pub use self::impact::Impact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub use self::pace::Pace;
+pub(crate) use self::preemption::foresee as foresee_preemptions;
 pub use self::timeline::{Seen, Timeline};
 pub use crate::node::drain::filters::allow_emptydir;
 pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
@@ -180,6 +183,21 @@ impl PlanForecast {
             return None;
         }
         Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
+    }
+
+    /// Returns the PDBs whose pods alone need at least half of a time to move, and a timeline in which they are relaxed.
+    pub fn with_relaxed_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
+        let mut cluster = Cluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
+        let mut names = Vec::new();
+        for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
+            let apps = budget.apps.iter().map(|app| &cluster.apps[*app]).filter(|app| app.moves);
+            let moves: u64 = apps.map(|app| app.pods as u64 * Pace::Usual.of_start(app.start_ms())).sum();
+            if 2 * moves / u64::from(budget.spare()) >= time {
+                names.push(budget.to_string());
+                budget.relax();
+            }
+        }
+        (!names.is_empty()).then(|| (names, Timeline::new(cluster, Pace::Usual)))
     }
 
     /// Adds the drains, the applications and the dangers. `all` has a timeline for each pace, the usual one first.
@@ -370,10 +388,16 @@ pub async fn of_plan(
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
     let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
     let controllers = or_unknown(retried(ports, || controllers(kube)).await, &mut unknown);
-    let of_annotations = warnings::of_annotations(&controllers);
+    let mut of_controllers = warnings::of_annotations(&controllers);
+    let idle = retried(ports, || later_pods::of_emptydirs(kube, plan, &cluster, &turns, &controllers)).await;
+    of_controllers.extend(or_unknown(idle, &mut unknown));
     cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
     cluster.expect_waits_only(waits_at);
     cluster.expect_bypass(&turns);
+    of_controllers.extend(or_unknown(
+        retried(ports, || later_pods::of_autoscalers(kube, &cluster, &turns)).await,
+        &mut unknown,
+    ));
     let given_up = cluster.give_up_last_pods(plan);
 
     // Without the right to read them, a run marks no node either.
@@ -386,7 +410,7 @@ pub async fn of_plan(
     // Only kup's own drains ask the gates.
     let gates = if replacement.is_some() { Found::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
-        [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_annotations].concat();
+        [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_controllers].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
     let starting = starting.map(|app| app.name.clone()).collect();
 

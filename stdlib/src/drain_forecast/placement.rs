@@ -1,6 +1,6 @@
 //! Finds nodes for pods as the scheduler does: by taints, node selectors, affinity, topology spread, volumes, host ports and
-//! free resources. A pod with a negative priority gives way to all others, so its room counts as free. Other preemption
-//! and resource claims are left out.
+//! free resources. A pod with a negative priority gives way to all others, so its room counts as free. Resource claims
+//! are left out.
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/>
 
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -59,11 +59,20 @@ pub(crate) fn has_only_scratch(controller: &OwnerReference) -> bool {
             .any(|operator| operator.scratch && operator.has_domain_of(&controller.api_version))
 }
 
-/// Names the operator that would write a budget again after a change: a known one, or the controller of the budget.
+/// The labels and annotations with which GitOps tools track their objects.
+const GITOPS: [(&str, [&str; 2]); 2] = [
+    ("Argo CD", ["argocd.argoproj.io/tracking-id", "argocd.argoproj.io/instance"]),
+    ("Flux", ["kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name"]),
+];
+
+/// Names the operator that would write a budget again after a change: a known one, the controller of the budget, or a GitOps tool.
 pub(crate) fn owner_of(budget: &PodDisruptionBudget) -> Option<String> {
     let controller = api::controller(&budget.metadata)
         .map(|owner| format!("the operator of {} {}", owner.kind, owner.name));
-    of(budget).map(|operator| operator.name.clone()).or(controller)
+    let has =
+        |key: &&str| api::label(&budget.metadata, key).or(api::annotation(&budget.metadata, key)).is_some();
+    let tool = GITOPS.iter().find(|(_, keys)| keys.iter().any(has)).map(|(name, _)| name.to_string());
+    of(budget).map(|operator| operator.name.clone()).or(controller).or(tool)
 }
 
 pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml" in "../preflight");

@@ -23,7 +23,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         left_out.extend(windows.map(|node| node.name.clone()));
     }
     let is_included = |node: &&LiveNode| !left_out.contains(&node.name) && cx.inventory.is_chosen(&node.name);
-    let nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
+    let mut nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
+    // An autoscaler can add a node before its template has the new version. The nodes that the run adds itself must have it.
+    let adds_nodes = Watch::of(cx).is_none_or(Watch::replaces_nodes);
+    let joined = Vec::from_iter(
+        nodes.extract_if(.., |node| !adds_nodes && !cx.inventory.nodes.contains_key(&node.name)),
+    );
     // EKS chooses the patch of each part itself.
     let is_eks = cx.inventory.version.as_ref().is_some_and(|version| version.vendor.starts_with("-eks"));
     let other = |what: &str, version: &str| {
@@ -59,7 +64,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let skipped = old_proxy
         .map(|proxy| format!("{proxy} was not upgraded because of `skip_phases`; upgrade it yourself"));
-    Ok(Note::from(text).with_warnings(skipped).with_warnings(installer::reminder(&cx.inventory, &target)))
+    let left = joined
+        .iter()
+        .filter_map(kubelet)
+        .map(|old| format!("{old} joined during the run, and is left to upgrade"));
+    Ok(Note::from(text)
+        .with_warnings(left)
+        .with_warnings(skipped)
+        .with_warnings(installer::reminder(&cx.inventory, &target)))
 }
 
 /// Returns whether the run has told kubeadm to leave kube-proxy alone.

@@ -302,7 +302,7 @@ impl Kubelets {
         let mut others = self.timeline.troubles.iter().filter(|other| other.app == fault.app);
         others.any(|other| match other.cause {
             Cause::Habit => {
-                let is_as_fast = fault.exit == Exit::Zero || 10 * fault.seconds >= other.seconds;
+                let is_as_fast = fault.exit == Exit::Zero || 10 * (fault.seconds + 2) >= other.seconds;
                 let may_inherit = self.timeline.kind_of(fault.app) != "DaemonSet";
                 other.exit == fault.exit && is_as_fast && (may_inherit || self.has_habit(other, pod))
             }

@@ -33,10 +33,10 @@ fn the_details_for_43_nodes_fit_on_one_page() {
             to do: add `--set container_runtime=auto`, which upgrades it during the same drain
 
         impact:
-          1 workload will be down for up to 3m: shop/billing
+          1 workload will be down for up to 2m: shop/billing
           5 others will be temporarily degraded
           workload             min ready pods             total time    first at
-          shop/billing         0 of 1: down               about 3m      app11, after 21m
+          shop/billing         0 of 1: down               about 2m      app11, after 21m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 9m
           db/kafka             2 of 3                     about 7m      data1, after 20m
           db/postgres          2 of 3                     about 7m      data4, after 25m

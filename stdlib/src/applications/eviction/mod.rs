@@ -66,7 +66,7 @@ impl Evictions {
     /// Returns the order of the pods that a drain has not evicted yet.
     pub(crate) async fn order(&self, cx: &Context, node: &str, uids: &[&str]) -> Result<Order> {
         let drain = DrainArgs::of(cx)?;
-        self.watch.note_bypassed(&drain);
+        self.watch.note_options(&drain);
         if self.watch.settings.only_warns_at(node) || !self.watch.state().status.is_current() {
             return Ok(Order::default());
         }

@@ -4,7 +4,7 @@
 use engine::workload_history::Cause;
 
 use super::Unrelated;
-use super::stability::hold_after;
+use super::hold::hold_after;
 use crate::applications::prelude::*;
 use crate::applications::watch::pod_cache::{PROVEN, Pod, SETTLE};
 

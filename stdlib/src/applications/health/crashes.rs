@@ -5,7 +5,8 @@ use engine::workload_history::Crashes;
 
 use super::evidence::watched_evidence;
 use super::history::{RECORD, Unresolved};
-use super::stability::{USUAL_HOLD, hold, judge_pod, stability, worst_crash};
+use super::hold::{USUAL_HOLD, hold};
+use super::stability::{judge_pod, stability, worst_crash};
 use super::{Health, Stability, judge};
 use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::Obstacle;

@@ -51,6 +51,7 @@ pub(crate) fn counts(state: &State, index: WorkloadId, now: Duration) -> Counts 
         available: workload.available(),
         steady: workload.steady(now),
         has_budget: !workload.budgets.is_empty() && !is_bypassed,
+        spare: workload.spare.filter(|_| !state.waits_for_jobs),
         has_equal_pods: has_equal_pods(kind) && !is_bypassed,
         is_protected: state.is_protected(index),
         may_stop: count.may_stop,

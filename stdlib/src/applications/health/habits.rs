@@ -60,7 +60,8 @@ fn add_habit(history: &mut History, exit: &Exit) {
 
 /// Returns whether an exit resembles those before the run. Older versions did not record how they looked.
 fn is_usual(history: &History, exit: &Exit) -> bool {
-    let is_as_long = |usual: &u64| exit.kind == ExitKind::Success || MUCH_SHORTER * exit.uptime >= *usual;
+    let is_as_long =
+        |usual: &u64| exit.kind == ExitKind::Success || MUCH_SHORTER * (exit.uptime + 1) >= *usual;
     history.habits.is_empty() || history.habits.get(&exit.kind).is_some_and(is_as_long)
 }
 

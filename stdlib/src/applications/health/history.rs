@@ -10,7 +10,8 @@ use super::attribution::{
     without_unrelated,
 };
 use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habits};
-use super::stability::{LONGEST_UPTIME, hold_after, stability, suspicious_uptime};
+use super::hold::{LONGEST_UPTIME, hold_after, suspicious_uptime};
+use super::stability::stability;
 use crate::api::Exit;
 use crate::api::lease::{CRASHING, Content, Record};
 use crate::applications::prelude::*;

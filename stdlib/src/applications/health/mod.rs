@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! listed       workloads as their controllers report them
+//! hold         how long a pod must stay up after an exit
 //! habits       recognizes the exits that a workload had before the run
 //! attribution  finds the pods that fail through no fault of the run
 //! stability    decides whether the run makes a pod crash
@@ -16,6 +17,7 @@ pub(crate) mod crashes;
 pub(super) mod evidence;
 mod habits;
 pub(super) mod history;
+mod hold;
 pub(crate) mod listed;
 mod stability;
 

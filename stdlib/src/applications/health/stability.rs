@@ -1,41 +1,16 @@
 //! Asks one question about each crashed pod: does it fail where the run has changed something, and not elsewhere or before?
 
-use engine::workload_history::{Cause, Crashes, History};
+use engine::workload_history::{Cause, Crashes};
 
 use super::Stability;
 use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
+use super::hold::{hold, suspicious_uptime};
 use crate::applications::prelude::*;
 use crate::applications::watch::pod_cache::Pod;
 
-/// The usual bounds of the time that a pod must stay up after a crash.
-pub(super) const SHORTEST_HOLD: Duration = Duration::from_secs(60);
-pub(super) const USUAL_HOLD: Duration = Duration::from_secs(5 * 60);
-
-/// kup waits for a second crash only if the container has lived for at most this many seconds.
-pub(super) const LONGEST_UPTIME: u64 = 11 * 60;
-
 /// For how many seconds kup waits while a workload crashes on changed and unchanged nodes alike.
 const PATIENCE: i64 = 10 * 60;
-
-/// Returns how long a pod must stay up to show that it outlives a crash after some seconds.
-pub(super) fn hold_after(seconds: u64) -> Duration {
-    let uptime = Duration::from_secs(seconds);
-    if seconds > LONGEST_UPTIME {
-        SHORTEST_HOLD
-    } else {
-        (2 * uptime).clamp(SHORTEST_HOLD, USUAL_HOLD).max(uptime * 6 / 5)
-    }
-}
-
-pub(super) fn hold(crashes: &Crashes) -> Duration {
-    hold_after(crashes.survived.unwrap_or(crashes.uptime))
-}
-
-/// Returns the longest uptime after which a client's exit in an outage can also be a crash loop.
-pub(super) fn suspicious_uptime(history: &History) -> u64 {
-    if history.unrelated == Some(Cause::ApiOutage) { SHORTEST_HOLD } else { USUAL_HOLD }.as_secs()
-}
 
 pub(super) fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
     let all = state.pods.workloads[index].history.crashes.iter();
@@ -116,9 +91,10 @@ pub(super) fn judge_pod(
 fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now: Duration) -> bool {
     let history = &state.pods.workloads[index].history;
     let has_stayed_up = |pod: &&Pod| {
-        let has_ended_as_usual =
-            pod.exit.as_ref().is_some_and(|exit| exit.at > crashes.at && is_habit(history, pod, exit));
-        pod.is_steady(hold(crashes), now) || has_ended_as_usual
+        // A pod that never becomes Ready again is simply missing.
+        let later = pod.exit.as_ref().filter(|exit| exit.at > crashes.at);
+        pod.is_steady(hold(crashes), now)
+            || later.is_some_and(|exit| crashes.count == 0 || is_habit(history, pod, exit))
     };
 
     // If the pod is gone, another one on a changed node must show that the workload can run there.

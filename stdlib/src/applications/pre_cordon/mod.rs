@@ -4,6 +4,7 @@
 pub(crate) mod admission_tests;
 mod images;
 pub(crate) mod node_labels;
+pub(crate) mod preemption;
 pub(crate) mod pull;
 mod pull_credentials;
 pub(super) mod reservation;
@@ -13,6 +14,7 @@ use engine::applications::Traffic;
 use self::admission_tests::{ADMISSION_TEST, AdmissionTests, IMAGE_PULL, blocks, is_on};
 use self::images::ImageTests;
 use self::node_labels::NodeLabels;
+use self::preemption::{Foresee, Preemptions};
 use self::reservation::{blocking_workload, note_pods};
 use super::gates::{Gates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
@@ -30,13 +32,28 @@ pub(crate) struct PreCordon {
     pub(crate) admission: AdmissionTests,
     images: ImageTests,
     labels: NodeLabels,
+    preemptions: Preemptions,
 }
 
 impl PreCordon {
-    pub(crate) fn new(watch: Arc<Watch>, gates: Arc<Gates>, balancers: Arc<LoadBalancers>) -> PreCordon {
+    pub(crate) fn new(
+        watch: Arc<Watch>,
+        gates: Arc<Gates>,
+        balancers: Arc<LoadBalancers>,
+        foresee: Foresee,
+    ) -> PreCordon {
+        let preemptions = Preemptions::new(foresee);
         let admission = AdmissionTests::new(watch.clone());
         let images = ImageTests::new(watch.clone());
-        PreCordon { labels: NodeLabels::new(watch.clone()), watch, gates, balancers, admission, images }
+        PreCordon {
+            labels: NodeLabels::new(watch.clone()),
+            watch,
+            gates,
+            balancers,
+            admission,
+            images,
+            preemptions,
+        }
     }
 
     /// Notes a node and reserves its pods, if its applications can spare them now. `step` drains it.
@@ -52,7 +69,7 @@ impl PreCordon {
         }
 
         refuse_crashes_beside(&self.watch, node).await?;
-        self.watch.note_bypassed(&DrainArgs::of_planned(self.watch.plan.step(step)));
+        self.watch.note_options(&DrainArgs::of_planned(self.watch.plan.step(step)));
 
         // A first check needs no lock, so a node that must wait does not hold up other lanes.
         let workloads: Vec<WorkloadId> =
@@ -147,6 +164,9 @@ impl PreCordon {
         }
 
         let drain = self.watch.plan.step(step);
+        if let Some(obstacle) = self.preemptions.obstacle(&self.watch, node, drain).await? {
+            return Ok(Some(obstacle));
+        }
         if is_on(&self.watch.plan, drain, ADMISSION_TEST)
             && let Some(obstacle) = self.admission.refused_workloads(cx, node).await
         {

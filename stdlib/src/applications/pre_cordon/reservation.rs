@@ -16,6 +16,8 @@ fn can_spare(state: &State, index: WorkloadId, node: &str, own: OwnPods, soon: u
     let own_reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
     let others = OtherDrains { reserved: soon + workload.reserved.saturating_sub(own_reserved) };
     let is_awaited = || workload.taken.keys().any(|other| other != node && is_active(state, other));
+    // A node that is cordoned already has had its place in the queue.
+    let counts = Counts { spare: counts.spare.filter(|_| own_reserved == 0), ..counts };
     counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == Cordon::Proceed
 }
 

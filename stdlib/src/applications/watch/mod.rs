@@ -19,7 +19,9 @@ use runtime::session::Session;
 
 use self::pod_cache::{Ending, HEAD_START, Role};
 use self::state::{CacheStatus, State, Wait};
+use super::controller::parts;
 use crate::verb::*;
+use crate::workload::is_known_to_end;
 
 /// The view of the cluster that all steps of one process share.
 pub(crate) struct Watch {
@@ -54,6 +56,9 @@ pub(crate) enum PodState {
 /// How long the choice of a lane waits for the first list of the pods, and how often it looks.
 const FIRST_LIST_WAIT: Duration = Duration::from_secs(5);
 const FIRST_LIST_POLL: Duration = Duration::from_millis(50);
+
+/// For how long a new Ready pod counts as progress. A drain asks for a refused eviction again within this time.
+const RECENT_GAIN: Duration = Duration::from_secs(15);
 
 /// Locks a state that stays usable after a panic.
 pub(crate) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -234,9 +239,38 @@ impl Watch {
         self.state().notes.nodes.get(node).map(|note| note.marks.clone()).unwrap_or_default()
     }
 
-    /// Records the PDBs that a drain bypasses. `kup resume --set` can add some at any time.
-    pub(crate) fn note_bypassed(&self, drain: &DrainArgs) {
-        self.state().bypassed.extend(drain.bypass_pdbs.iter().flatten().cloned());
+    /// Records how a drain treats PDBs. `kup resume --set` can change this at any time.
+    pub(crate) fn note_options(&self, drain: &DrainArgs) {
+        let mut state = self.state();
+        state.bypassed.extend(drain.bypass_pdbs.iter().flatten().cloned());
+        state.waits_for_jobs |=
+            drain.job_wait.is_some_and(|wait| !wait.is_zero()) || drain.job_selector.is_some();
+    }
+
+    /// Returns whether the PDB of a pod has just gained a new Ready pod, and can allow evictions at all.
+    pub(crate) fn has_budget_gained(&self, uid: &str) -> bool {
+        let state = self.state();
+        let Some(own) = state.pods.get(uid).map(|pod| &state.pods.workloads[pod.workload]) else {
+            return false;
+        };
+        let mut gained = state.pods.workloads.values().filter(|one| self.now() < one.gained_at + RECENT_GAIN);
+        own.spare != Some(0)
+            && gained.any(|one| one.budgets.iter().any(|budget| own.budgets.contains(budget)))
+    }
+
+    /// Returns the name of a pod's workload if its work is lost in an eviction.
+    pub(crate) fn job_name(&self, uid: &str) -> Option<String> {
+        let state = self.state();
+        let index = state.pods.get(uid).filter(|pod| !pod.is_ending())?.workload;
+        let name = state.pods.name(index);
+        (state.pods.workloads[index].role == Role::Ends && is_known_to_end(parts(name).1))
+            .then(|| name.to_string())
+    }
+
+    pub(crate) fn note_lost_jobs(&self, node: &str, lost_jobs: Vec<String>) {
+        if !lost_jobs.is_empty() {
+            self.record(&mut self.state(), Noted { node: node.to_string(), lost_jobs, ..Noted::default() });
+        }
     }
 
     /// Returns whether each change of a pod arrives at once.
@@ -250,6 +284,11 @@ impl Watch {
             Some(None) => PodState::Living,
             Some(Some(ending)) => PodState::Ending(*ending),
         }
+    }
+
+    /// Returns whether the run replaces nodes with new ones.
+    pub(crate) fn replaces_nodes(&self) -> bool {
+        self.state().notes.changes.replaces_nodes
     }
 
     /// Returns whether a rollback of the whole run has started.

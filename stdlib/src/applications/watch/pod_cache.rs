@@ -139,6 +139,7 @@ pub(crate) struct Pod {
     resized_at: Option<Duration>,
     /// Whether it was steady after its last exit, but is not Ready now.
     was_steady: bool,
+    has_been_ready: bool,
 }
 
 /// What a drain needs of a pod that is being deleted.
@@ -245,6 +246,8 @@ pub(crate) struct Workload {
     pub(crate) taken: BTreeMap<String, u32>,
     /// The highest number of steady pods since the last eviction, and when it was reached.
     pub(crate) progress: (u32, Duration),
+    /// When one of its pods last became Ready for the first time.
+    pub(crate) gained_at: Duration,
     /// When one of its pods last changed.
     pub(crate) changed_at: Duration,
     /// The lowest number of ready pods that this process has recorded.
@@ -557,7 +560,11 @@ impl PodCache {
             resources,
             resized_at: resized_at.filter(|_| !has_exited),
             was_steady: was_steady && !has_exited && ready_since.is_none(),
+            has_been_ready: ready_since.is_some() || old.is_some_and(|old| old.has_been_ready),
         };
+        if let Some(since) = ready_since.filter(|_| old.is_none_or(|old| !old.has_been_ready)) {
+            self.workloads[workload].gained_at = since.max(self.workloads[workload].gained_at);
+        }
 
         // A pod that never becomes Ready is simply missing.
         if has_exited && resized_at.is_none_or(|at| now > at + RESIZE_TIME) {

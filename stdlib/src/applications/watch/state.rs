@@ -73,6 +73,8 @@ pub(crate) struct State {
     pub(crate) budgets_at: Option<Duration>,
     /// The PDBs that drains bypass.
     pub(crate) bypassed: BTreeSet<String>,
+    /// Whether drains have a `job_wait`. They do not queue for PDBs, because these long waits would add up.
+    pub(crate) waits_for_jobs: bool,
     /// The workloads that get no new pods because a required webhook finds no node, each with the workload of that webhook.
     pub(crate) refused: FxHashMap<WorkloadId, WorkloadId>,
     /// The nodes whose lane is open, and whose drain has not begun.

@@ -74,7 +74,10 @@ impl Timeline {
     /// Returns the numbers of an application for the rules.
     pub(super) fn counts(&self, app: AppId) -> Counts {
         let counts = self.cluster.apps[app].counts();
-        Counts { steady: counts.available.saturating_sub(self.apps[app].settling as u32), ..counts }
+        let budgets = self.cluster.apps[app].selected.iter().flat_map(|(_, budgets)| budgets);
+        let budgets = budgets.map(|id| &self.cluster.budgets[*id]).filter(|budget| !budget.is_listed());
+        let spare = budgets.map(|budget| budget.spare()).min();
+        Counts { steady: counts.available.saturating_sub(self.apps[app].settling as u32), spare, ..counts }
     }
 
     /// Returns whether a ready pod has been Ready for long enough.
@@ -247,6 +250,7 @@ impl Timeline {
         for app in &apps {
             if self.apps[*app].held_on.remove(&node) {
                 self.check_timeout(node, drain, *app, Pause::Budget);
+                drain.timed_since.take_if(|_| self.apps[*app].gained_at == Some(self.now));
             }
         }
         drain.timed_since.get_or_insert(self.now);
@@ -288,13 +292,6 @@ impl Timeline {
         if has_evicted && (has_injector_wait || !first.is_empty()) {
             // The other pods may be free to follow.
             self.due.insert(node);
-        }
-
-        // Note since when the drain and the budgets wait.
-        for app in apps {
-            let state = &mut self.apps[app];
-            state.held_since =
-                if state.held_on.is_empty() { None } else { state.held_since.or(Some(self.now)) };
         }
 
         // The timeout stops while kup itself keeps a pod. If a budget also holds one, it depends on the pod that the drain reports,
@@ -456,12 +453,7 @@ impl Timeline {
 
     /// Records a pause if a drain has used its time. The run then continues as if a person had resumed it at once.
     fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, app: AppId, cause: Pause) {
-        // Drains that wait for the same budget have no queue, so one of them can lose against all the others.
-        let is_unlucky = self.pace == Pace::Slow && cause == Pause::Budget;
-        let held_since = if is_unlucky { self.apps[app].held_since } else { None };
-        let since = drain.timed_since.into_iter().chain(held_since).min();
-
-        if since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
+        if drain.timed_since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
             self.note_pause(app, cause, node);
             drain.timed_since = Some(self.now);
         }

@@ -51,6 +51,8 @@ pub struct Timeline {
     unschedulable: Vec<PodId>,
     /// The workloads whose new pods have waited for room, each with one such pod and its old node.
     without_room: BTreeMap<AppId, (PodId, NodeId)>,
+    /// The preempted members of PDBs and StatefulSets, each with the pod that has taken its place, and the drained node.
+    preempted: Vec<(PodId, PodId, NodeId)>,
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<PodId>,
     /// The steps that wait for pods, by their node.
@@ -92,6 +94,8 @@ pub struct Seen {
     pub(super) apps: Vec<AppSeen>,
     /// The nodes at which the run pauses, by application and cause.
     pub(super) pauses: BTreeMap<(AppId, Pause), Vec<NodeId>>,
+    /// The applications that a preemption would harm, each with the one that needs the room.
+    pub(super) preemptions: BTreeMap<AppId, AppId>,
     /// The applications whose new pod has started before the old one was evicted.
     pub(super) surged: BTreeSet<AppId>,
     /// The most nodes that were waiting for their drain, drained or recovering at the same time.
@@ -137,6 +141,8 @@ pub(super) enum Pause {
     NoNode,
     /// Its node is back, but other pods have won the race for the room.
     Displaced,
+    /// A new pod fits only by preempting one that this application needs.
+    Preempted,
     /// A disruption budget never releases a pod.
     Blocked,
     /// An application has only one of its pods, and kup keeps this one.
@@ -175,8 +181,8 @@ struct AppState {
     changed_at: u64,
     /// Since when it has its lowest number of ready pods.
     lowest_since: Option<u64>,
-    /// Since when its budget keeps pods of some drain without a break.
-    held_since: Option<u64>,
+    /// When one of its pods last became Ready.
+    gained_at: Option<u64>,
     /// The nodes on which its budget keeps pods.
     held_on: BTreeSet<NodeId>,
     /// The nodes whose step looks again when these numbers change.
@@ -414,6 +420,12 @@ impl Timeline {
             self.pass_until(at);
         }
 
+        // A member that finds no place again would stop a later drain or the last wait.
+        for (victim, by, drained) in std::mem::take(&mut self.preempted) {
+            if self.cluster.pods[victim].node.is_none() {
+                self.note_harm(victim, by, drained);
+            }
+        }
         self.note_tight_fits();
         self.seen.drains = self.conclude_drains();
         for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {

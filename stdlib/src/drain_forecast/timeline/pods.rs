@@ -1,6 +1,6 @@
 //! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
-use super::{Change, Drain, Eviction, NewPod, Pause, Timeline};
+use super::{Change, Drain, Eviction, NewPod, Pause, Timeline, Timeout};
 use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
 use crate::drain_forecast::{DrainVerdict, Pace};
 
@@ -23,14 +23,9 @@ impl Timeline {
         let grace = drain.options.grace.unwrap_or(state.grace);
         let mut time_to_end = self.pace.of_stop(grace * 1000);
 
-        // The new pod takes the place of the old one, which may itself be new.
         let eviction = Some(Eviction { at: self.now, record: drain.record });
-        let old = self.new_pods.insert(pod, NewPod { eviction, ..NewPod::default() }).unwrap_or_default();
-        self.apps[app].starting -= usize::from(old.ready_at.is_some());
-        self.apps[app].settling -= usize::from(old.steady_at.is_some());
-        self.evictions.push((self.now, pod));
         self.release(pod);
-        self.cluster.leave(pod);
+        self.remove(pod, eviction);
 
         let record = &mut self.records[drain.record];
         record.grace = record.grace.max(grace);
@@ -62,6 +57,51 @@ impl Timeline {
         drain.last_end = drain.last_end.max(Some((self.now + time_to_end, app)));
         self.note_loss(app, node);
         self.app_changed(app);
+    }
+
+    /// Takes a pod from its node. The new pod takes the place of the old one, which may itself be new.
+    fn remove(&mut self, pod: PodId, eviction: Option<Eviction>) {
+        let app = self.cluster.pods[pod].app;
+        let old = self.new_pods.insert(pod, NewPod { eviction, ..NewPod::default() }).unwrap_or_default();
+        self.apps[app].starting -= usize::from(old.ready_at.is_some());
+        self.apps[app].settling -= usize::from(old.steady_at.is_some());
+        self.evictions.push((self.now, pod));
+        self.cluster.leave(pod);
+    }
+
+    /// Makes room for a new pod as the scheduler does, unless that needs a pod which the run protects. It would pause instead.
+    fn preempt_for(&mut self, pod: PodId) {
+        let Some(eviction) = self.new_pods.get(&pod).and_then(|new| new.eviction) else { return };
+        let Some((node, victims)) = self.cluster.victims(pod) else { return };
+        let (drained, ms) = (self.records[eviction.record].node, self.records[eviction.record].timeout);
+        for victim in victims {
+            let app = self.cluster.pods[victim].app;
+            self.seen.apps[app].timeout.get_or_insert(Timeout { ms, node: drained });
+            if self.cluster.is_needed(victim) {
+                return self.note_harm(victim, pod, drained);
+            }
+            let own = &self.cluster.apps[app];
+            if own.is_awaited && (own.is_stateful || own.has_budget) && !own.may_be_preempted {
+                self.preempted.push((victim, pod, drained));
+            }
+
+            self.remove(victim, Some(eviction));
+            self.note_eviction(victim, eviction.record);
+            if self.cluster.pods[victim].is_replaced {
+                self.schedule(0, Change::Created(victim));
+            }
+            self.note_loss(app, drained);
+            self.app_changed(app);
+        }
+        self.unschedulable.pop();
+        self.apps[self.cluster.pods[pod].app].unschedulable -= 1;
+        self.start(pod, node);
+    }
+
+    pub(super) fn note_harm(&mut self, victim: PodId, by: PodId, drained: NodeId) {
+        let app = self.cluster.pods[victim].app;
+        self.seen.preemptions.insert(app, self.cluster.pods[by].app);
+        self.note_pause(app, Pause::Preempted, drained);
     }
 
     /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its application short.
@@ -151,15 +191,21 @@ impl Timeline {
 
         for pod in created {
             if !self.place(pod) {
+                self.preempt_for(pod);
+            }
+            if self.cluster.pods[pod].node.is_none() {
                 self.note_waiting(pod);
                 self.app_changed(self.cluster.pods[pod].app);
             }
         }
     }
 
-    /// If there is too little room, chance decides who gets it. So the pods of PDBs come first at one pace, and otherwise last.
+    /// Among equal priorities, chance decides who gets scarce room. So the pods of PDBs come first at one pace, and otherwise last.
     fn sort_by_luck(&self, pods: &mut [PodId]) {
-        pods.sort_by_key(|pod| self.cluster.pods[*pod].budgets.is_empty() == (self.pace == Pace::Fast));
+        pods.sort_by_key(|pod| {
+            let pod = &self.cluster.pods[*pod];
+            (std::cmp::Reverse(pod.priority), pod.budgets.is_empty() == (self.pace == Pace::Fast))
+        });
     }
 
     /// Notes a possible pause for the workloads that have competed for room. In another order, the scheduler can leave gaps
@@ -266,6 +312,7 @@ impl Timeline {
 
             self.apps[app].reserved += usize::from(is_cordoned);
             self.apps[app].settling += 1;
+            self.apps[app].gained_at = Some(self.now);
 
             // The application no longer has its lowest number of ready pods.
             self.seen.apps[app].lasts +=

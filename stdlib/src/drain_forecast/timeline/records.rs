@@ -93,9 +93,6 @@ impl Record {
         if self.grace >= LONG_GRACE {
             texts.push(format!("pods may take {} to terminate", duration(self.grace * 1000)));
         }
-        if self.forecast.ms > self.timeout {
-            texts.push(format!("it may exceed its {}m timeout", self.timeout / 60_000));
-        }
         texts
     }
 

@@ -159,9 +159,7 @@ impl Timeline {
         drain.timed_since = None;
         for pod in stuck {
             let app = self.cluster.pods[pod].app;
-            if self.apps[app].held_on.remove(&node) {
-                self.apps[app].held_since = None;
-            }
+            self.apps[app].held_on.remove(&node);
             self.release(pod);
             self.cluster.move_away(pod);
             self.app_changed(app);

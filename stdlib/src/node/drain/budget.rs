@@ -11,6 +11,7 @@ use kube::core::Selector;
 use crate::applications::lacks_surge;
 use crate::applications::placement::cordoned_for;
 use crate::applications::rules::{Pdb, PdbVerdict};
+use crate::applications::wait::startup_allowance;
 use crate::health;
 use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
@@ -51,6 +52,11 @@ pub(super) async fn causes(
         Some(causes) => causes,
         None => on_numbers(cx, kube, budget, &pods).await,
     };
+    // Pods that others replace, or that their startup probes still allow to start, need no repair.
+    let mut sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod)).peekable();
+    if (sick.peek().is_some() || causes.is_empty()) && sick.all(|pod| is_starting(cx, pod)) {
+        causes.culprit = Some(Box::new(Culprit::cluster().blocking(drained)));
+    }
     // A pod that finds no other node needs the drained one.
     if let Some(culprit) = causes.culprit.as_mut().filter(|culprit| culprit.as_node().is_none())
         && pods.iter().any(|pod| health::pod::unschedulable(pod).is_some())
@@ -59,6 +65,13 @@ pub(super) async fn causes(
     }
     let allows_none = budget.status.is_some() && at_best(budget).verdict() != PdbVerdict::Eventually;
     Some((causes, if allows_none { only_own() } else { nodes }))
+}
+
+fn is_starting(cx: &Context, pod: &Pod) -> bool {
+    let created =
+        pod.metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second().unsigned_abs());
+    let is_young = cx.ports.clock.wall() < Duration::from_secs(created) + startup_allowance(pod);
+    is_young && api::node_name(pod).is_some() && !health::pod::has_failed(pod)
 }
 
 /// Returns the pod that cannot be replaced because its node has failed, and what helps. Kubernetes deletes the pods of such a node

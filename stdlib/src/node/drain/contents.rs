@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::verb::*;
-use crate::workload::{PodIdentity, Workload};
+use crate::workload::{PodIdentity, Workload, is_known_to_end};
 
 /// The words in the paths of files that a pod usually creates again at its start. They only sort the list for a person.
 const TEMPORARY: &str = "bin cache caches cert certs conf config credentials etc home keys lock log logs pid plugins run scratch \
@@ -73,15 +73,6 @@ impl Contents {
             emptydirs,
         }
     }
-}
-
-/// Returns whether the pods of a kind of owner run to an end. The restart policy alone does not show this: Longhorn and KubeVirt
-/// restart their pods themselves. `Pod` stands for a pod without an owner, and for the executors of Spark.
-fn is_known_to_end(kind: &str) -> bool {
-    // The names cover the Jobs of Kubeflow and Volcano, and the TaskRun of Tekton.
-    kind.ends_with("Job")
-        || kind.ends_with("Run")
-        || matches!(kind, "Pod" | "Workflow" | "SparkApplication" | "EphemeralRunner")
 }
 
 fn seems_temporary(path: &str) -> bool {

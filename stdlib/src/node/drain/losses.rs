@@ -287,7 +287,7 @@ impl Losses {
             hints.push(allow_unmanaged());
         }
         if refused.iter().any(|loss| loss.ends_by_itself) {
-            hints.push("`--set job_wait=TIME` waits for these pods to complete".into());
+            hints.push("running Jobs are then evicted at once; `--set job_wait=TIME` waits for these pods to complete".into());
         }
         if texts.is_empty() {
             return None;

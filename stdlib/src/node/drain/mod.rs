@@ -315,6 +315,12 @@ fn reason(
         let culprit =
             workload.map_or_else(|| culprit(&first.target), |name| Culprit::workload(name).blocking(node));
         let reason = Reason::from(pod).because(first.why.clone()).blaming(culprit);
+        // The timeout starts again when a PDB makes progress.
+        if Watch::of(cx)
+            .is_some_and(|watch| held.iter().any(|victim| watch.has_budget_gained(&victim.target.uid)))
+        {
+            return reason.awaiting(Awaited::Applications);
+        }
         // The timeout of the drain continues as long as a pod waits for anything else.
         let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
         return awaited.into_iter().fold(reason, Reason::awaiting);

@@ -59,10 +59,21 @@ pub(super) async fn evict_due(
             (at, version, answer)
         }
     };
+    // The watch forgets a pod as soon as it has ended.
+    let job_of = |(at, _): &(usize, _)| Some((*at, Watch::of(cx)?.job_name(&work.pods[*at].target.uid)?));
+    let mut jobs: Vec<(usize, String)> = allowed.iter().filter_map(job_of).collect();
     let mut answers = Vec::new();
     for (at, version, answer) in futures::future::join_all(allowed.into_iter().map(evict)).await {
         let target = &work.pods[at].target;
         answers.push((at, bypass_pdb(cx, kube, target, version.as_deref(), answer).await?));
+    }
+    jobs.retain(|(at, _)| {
+        let is_own = own == Some(work.pods[*at].target.uid.as_str());
+        !is_own
+            && answers.iter().any(|(other, answer)| other == at && matches!(answer, EvictionResult::Accepted))
+    });
+    if let Some(watch) = Watch::of(cx) {
+        watch.note_lost_jobs(node, jobs.into_iter().map(|(_, name)| name).collect());
     }
     note_answers(cx, kube, node, work, pods, answers, now).await?;
     if !blocked_by.is_empty() {

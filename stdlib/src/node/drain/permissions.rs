@@ -138,6 +138,8 @@ impl Permissions {
         let limit = match self.job_wait {
             Some(limit) if is_chosen => limit,
             _ if is_refused && may_leave => self.timeout,
+            // The rest of the timeout is for its eviction.
+            _ if !is_refused && contents.ends_by_itself && pod.is_unsafe_to_evict => self.timeout * 4 / 5,
             _ => return None,
         };
         (self.waited < limit).then_some(limit)

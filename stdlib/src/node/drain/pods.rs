@@ -52,6 +52,8 @@ pub(crate) struct DrainedPod {
     pub(super) is_shut_down: bool,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
     pub(crate) tolerates_cordon: bool,
+    /// Whether an annotation tells autoscalers not to evict it.
+    pub(super) is_unsafe_to_evict: bool,
     pub(crate) contents: Contents,
 }
 
@@ -143,6 +145,8 @@ impl DrainedPod {
             replaced: metadata.annotations.replaced,
             migration: None,
             is_shut_down: false,
+            is_unsafe_to_evict: metadata.annotations.safe_to_evict.as_deref() == Some("false")
+                || metadata.annotations.do_not_disrupt.as_deref() == Some("true"),
             tolerates_cordon: tolerations.iter().any(|one| is_about(one, UNSCHEDULABLE, "NoSchedule")),
             is_finished: api::has_ended(status.phase.as_deref()),
             end: metadata.deletion_timestamp,

@@ -1,0 +1,89 @@
+//! Finds the pods that the scheduler preempts for a pod that fits nowhere else. It avoids breaking a PDB, but does so if it must.
+//! <https://kubernetes.io/docs/concepts/scheduling-eviction/pod-priority-preemption/>
+
+use std::cmp::Reverse;
+
+use futures::future::BoxFuture;
+use runtime::port::Ports;
+
+use super::cluster::Cluster;
+use super::ids::{NodeId, PodId};
+use super::{DrainStep, Turn, expect_waits, read};
+use crate::applications::pre_cordon::preemption::{Outlook, Preemption, Question};
+use crate::verb::*;
+
+impl Cluster {
+    /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods.
+    pub(super) fn is_needed(&self, id: PodId) -> bool {
+        let pod = &self.pods[id];
+        let app = &self.apps[pod.app];
+        let least =
+            if app.is_stateful && app.need > 2 { app.need / 2 + 1 } else { usize::from(app.need > 1) };
+        let is_protected = pod.is_healthy() && app.moves && !app.is_bypassed && !app.may_be_preempted;
+        is_protected && (!self.allows(pod, false) || app.ready <= least)
+    }
+
+    /// Returns the node that the scheduler frees for a pod, and the pods that it preempts there.
+    pub(super) fn victims(&mut self, id: PodId) -> Option<(NodeId, Vec<PodId>)> {
+        let priority = self.pods[id].preempts.filter(|own| *own > 0)?;
+        let mut candidates = Vec::new();
+        for node in (0..self.placement.nodes.len()).map(NodeId) {
+            // The room of pods with a negative priority counts as free anyway.
+            let mut lower = self.placement.nodes[node].pods.clone();
+            lower.retain(|other| {
+                (0..priority).contains(&self.pods[*other].priority) && !self.pods[*other].stays
+            });
+            lower.sort_by_key(|other| {
+                (self.allows(&self.pods[*other], false), Reverse(self.pods[*other].priority))
+            });
+
+            // The scheduler removes them all, and then spares as many as it can, the most important ones first.
+            let Cluster { placement, pods, .. } = self;
+            lower.iter().for_each(|other| placement.take(*other, &pods[*other].demand, node));
+            let helps = placement.fits(&pods[id].demand, node);
+            let mut victims = Vec::new();
+            for other in lower {
+                placement.put(other, &pods[other].demand, node);
+                if helps && !placement.fits(&pods[id].demand, node) {
+                    placement.take(other, &pods[other].demand, node);
+                    victims.push(other);
+                }
+            }
+            victims.iter().for_each(|other| placement.put(*other, &pods[*other].demand, node));
+            candidates.extend(helps.then_some((node, victims)));
+        }
+
+        // The scheduler knows PDBs, but no majorities. Among equal nodes, assume the worst.
+        candidates.into_iter().min_by_key(|(_, victims)| {
+            let broken = victims.iter().filter(|pod| !self.allows(&self.pods[**pod], false)).count();
+            let highest = victims.iter().map(|pod| self.pods[*pod].priority).max();
+            (broken, highest, victims.len(), !victims.iter().any(|pod| self.is_needed(*pod)))
+        })
+    }
+}
+
+/// Plays the drains of some nodes on the current cluster, for the check before a cordon.
+pub(crate) fn foresee<'q>(ports: &'q Ports, question: Question<'q>) -> BoxFuture<'q, Result<Outlook>> {
+    Box::pin(async move {
+        let (mut cluster, _) = read(ports).await?;
+        expect_waits(&api::client(ports)?, &mut cluster, true).await?;
+        let drain = DrainStep { has_rounds: true, ..DrainStep::of(question.drain) };
+        let mut turns = Vec::new();
+        for (at, drain) in [(0, Some(drain)), (60_000, None)] {
+            let turn = |node: &String| Turn { at, node: node.clone(), drain: drain.clone(), is_new: false };
+            turns.extend(question.nodes.iter().map(turn));
+        }
+        cluster.expect_bypass(&turns);
+
+        let mut harmful = Vec::new();
+        for (victim, by) in cluster.play(&turns).preemptions {
+            harmful.push(Preemption {
+                victim: cluster.apps[victim].workload.clone(),
+                by: cluster.apps[by].workload.clone(),
+            });
+        }
+        let Cluster { placement, pods, .. } = &mut cluster;
+        let mut important = pods.iter().filter(|pod| pod.preempts > Some(0) && !pod.stays);
+        Ok(Outlook { has_room: important.all(|pod| placement.find(&pod.demand).is_some()), harmful })
+    })
+}
