@@ -83,7 +83,7 @@ pub fn actions() -> Actions {
         os::verbs(),
         binaries::verbs(),
     ];
-    let new_tests = |run| node_test::new(run, |cx, node, boots| Box::pin(check_restart(cx, node, boots)));
+    let new_tests = |run| node_test::new(run, |cx, node, start| Box::pin(check_restart(cx, node, start)));
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))

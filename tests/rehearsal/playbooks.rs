@@ -316,8 +316,8 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F40@w1", 0, FaultResult::Succeeds),
             ("F26@w1", 1, FaultResult::Pauses("allows 0 pods to be unavailable")),
-            // The kubelet does not start after its restart.
-            ("F53@w1", 0, FaultResult::Pauses("kubelet on w1 is crash-looping")),
+            // The kubelet would not start after its restart.
+            ("F53@w1", 0, FaultResult::Pauses("swap is on")),
         ],
     },
     Rehearsal {

@@ -7,7 +7,7 @@ use engine::node_test::Facts;
 use engine::plan::effects::{self, Answer};
 
 use super::facts::{
-    self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER,
+    self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DISK, FAILED, FLAKY, HANDLER,
     HOST_PORT, KUBELET, LIMIT, MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY,
     RESOURCE, ROUTE, RUNTIME, SERVICE, SYSTEM, TEST,
 };
@@ -32,6 +32,9 @@ const NOISE: f64 = 0.02;
 
 /// No program needs more open files than this. systemd has lowered its "infinity" to about this number.
 const MANY_FILES: f64 = 1_048_576.0;
+
+/// The file system that a baseline has for a mount which the user's steps have added.
+const ADDED: &str = "unmounted";
 
 /// The services that attach, mount or serve volumes. No object in the API says that its CSI driver needs one of them.
 pub(super) const STORAGE_SERVICES: [&str; 7] =
@@ -111,8 +114,7 @@ pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &As
     }
     of(CSI_SOCKET).iter().for_each(|change| result.csi_socket(change));
     for change in of(MOUNT).iter().filter(|change| !is_mount_of_pod(change.name, before, look, paths)) {
-        let is_retired = is_retired(change, before, &look.facts, asked);
-        result.mount(change, &look.folders, paths, is_retired);
+        result.mount(change, look, paths, is_retired(change, before, &look.facts, asked));
     }
     of(ROUTE).iter().for_each(|change| result.route(change, asked));
     of(NODE_PORT).iter().for_each(|change| result.node_port(change));
@@ -138,12 +140,27 @@ fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) 
     (is_of_container && paths.stored_on(mount).is_none()) || paths.may_be_of_pod(mount)
 }
 
+/// Adds to a baseline what a node has just before a reboot. New mounts and new disks in fstab must be there after it.
+pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
+    let Some(mounts) = now.get(MOUNT) else { return };
+    let disks = now.get(AT_BOOT).into_iter().flatten().filter(|(_, how)| *how == DISK);
+    let new_disks = Vec::from_iter(disks.filter(|(name, _)| facts::get(before, AT_BOOT, name).is_none()));
+    for (name, _) in mounts.iter().chain(new_disks) {
+        before.entry(MOUNT.to_string()).or_default().entry(name.clone()).or_insert(ADDED.to_string());
+    }
+    // Only the first reboot counts, because it may lose a mount itself.
+    before.entry(AT_REBOOT.to_string()).or_insert(mounts.clone());
+}
+
 /// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
 fn is_retired(mount: &Change, before: &Facts, now: &Facts, asked: &Asked) -> bool {
     let is_named = asked.has(effects::Change::Unmount, &mount.name.replace("\\040", " "));
+    let is_enabled = matches!(facts::get(now, AT_BOOT, mount.name), Some("enabled" | DISK));
     match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
+        _ if mount.now.is_none() && is_enabled => false,
+        // A step may need a mount only for its own work, and a rollback removes a new one.
+        _ if mount.before == Some(ADDED) => true,
         _ if mount.now.is_some() => is_named,
-        _ if facts::get(now, AT_BOOT, mount.name) == Some("enabled") => false,
         // A busy disk cannot be unmounted, so a step removes it from fstab, and the reboot does the rest.
         Some(true) => is_named && facts::get(before, AT_BOOT, mount.name).is_some(),
         Some(false) => true,
@@ -330,7 +347,7 @@ impl Comparison {
         }
     }
 
-    fn mount(&mut self, change: &Change, folders: &[String], paths: &HostPaths, is_retired: bool) {
+    fn mount(&mut self, change: &Change, look: &Look, paths: &HostPaths, is_retired: bool) {
         let path = &change.name.replace("\\040", " ");
         let is_read_only = |value: &str| value.ends_with("read-only");
         let (mut text, is_worse) = match (change.before, change.now) {
@@ -342,14 +359,15 @@ impl Comparison {
             (None, _) => (format!("{path} is mounted"), false),
         };
 
-        let has_data = folders
-            .iter()
-            .any(|folder| is_within(folder, path) || (folder != "/" && is_within(path, folder)));
+        let is_shared = |dir: &String| is_within(dir, path) || (dir != "/" && is_within(path, dir));
+        let has_data = look.folders.iter().any(is_shared);
         let user = paths.user_of(path);
         if let Some(user) = user.filter(|_| is_worse && !has_data) {
             text += &format!(", and {user} uses it");
         }
-        let matters = is_worse && (has_data || user.is_some());
+        // The server of an unused network share may be down, or wait for this node's uncordon.
+        let lacks_disk = change.now.is_none() && facts::get(&look.facts, AT_BOOT, change.name) == Some(DISK);
+        let matters = is_worse && (has_data || user.is_some() || lacks_disk);
         self.lose_unless(!matters || is_retired, change, path, text, PATIENCE);
     }
 

@@ -27,8 +27,10 @@ pub(super) const CSI: &str = "csi";
 pub(super) const CSI_SOCKET: &str = "csi-socket";
 /// The file system of each mount.
 pub(super) const MOUNT: &str = "mount";
-/// The mount points in fstab and in mount units. Those that a boot is certain to mount are `enabled`.
+/// The mount points in fstab and in mount units. Those that a boot is certain to mount are `enabled`, or [`DISK`] for a local disk in
+/// fstab. The name `swap` says that something turns swap on at a boot.
 pub(super) const AT_BOOT: &str = "at-boot";
+pub(super) const DISK: &str = "disk";
 /// The mounts just before the first reboot of a node that the user's steps change. Only a baseline has them.
 pub(super) const AT_REBOOT: &str = "at-reboot";
 /// The destination of each route: `static` or `dynamic`.

@@ -18,6 +18,12 @@ cat /etc/systemd/system/*.mount /usr/lib/systemd/system/*.mount /run/systemd/gen
 cat /etc/systemd/system/*.wants/*.mount /etc/systemd/system/*.requires/*.mount 2> /dev/null |
   awk 'sub(/^Where=/, "") { print "at-boot", $0, "enabled" }'
 awk '$1 !~ /^#/ && $2 ~ /^\// && ($4 !~ /noauto/ || $4 ~ /automount/) { sub(/\/$/, "", $2); print "at-boot", $2, "enabled" }' /etc/fstab
+# The kernel lists a mount at the target of a symlink.
+awk '$1 ~ /^(\/dev\/|(PART)?(UUID|LABEL)=)/ && $2 ~ /^\/./ && $3 != "swap" && $4 !~ /noauto|automount|_netdev/ { print $2 }' /etc/fstab |
+  while read -r folder; do readlink -f "$folder"; done |
+  awk '!/^\/(proc|sys|dev|run|snap)\/|\/(pods|plugins)\/| / { print "at-boot", $0, "disk" }'
+{ cat /etc/fstab; ls /etc/systemd/system/*.wants /run/systemd/generator*/*.wants; } 2> /dev/null |
+  awk '$1 !~ /^#/ && (($3 == "swap" && $4 !~ /noauto/) || $1 ~ /\.swap$|^(dphys-swapfile|zramswap|zram-config)\./) { print "at-boot swap" }'
 
 # Ports from 30000 on belong to Services.
 if listening=$(ss -Hltnp); then

@@ -53,17 +53,17 @@ mod turn;
 mod verdict;
 
 use std::any::Any;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Role};
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::event::Event;
 use engine::node_test::{Notes, Tested};
-use engine::plan::effects::Answer;
-use engine::plan::effects::Change::{Interrupt, Reboot};
+use engine::plan::effects::Change::{Disks, Reboot, Start, Swap};
+use engine::plan::effects::{Answer, Effects};
 use engine::plan::{Plan, Step, StepId};
 use futures::future::BoxFuture;
 use runtime::applications::OnWait;
@@ -72,13 +72,14 @@ use runtime::node_tests::{Moment, NodeTests, TestedRun};
 use runtime::session::Session;
 
 use self::cluster::Checkpoints;
-use self::facts::{AT_REBOOT, MOUNT};
+use self::facts::{AT_BOOT, MOUNT};
 use self::recent::Recent;
 use self::turn::Turn;
 use crate::verb::*;
 
-/// Fails if a node would not return from a kubelet restart, or from a boot. It belongs to a higher layer.
-type RestartCheck = for<'c> fn(&'c Context, &'c Node, bool) -> BoxFuture<'c, Result<()>>;
+/// Fails if a node would not return from a kubelet restart, or from a boot. It belongs to a higher layer. The flags say whether
+/// the node boots, and whether this boot may end its swap.
+type RestartCheck = for<'c> fn(&'c Context, &'c Node, (bool, bool)) -> BoxFuture<'c, Result<()>>;
 
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
@@ -86,10 +87,8 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
     let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
     let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
-    let users_steps = run.plan.steps.iter().filter(|step| step.is_custom());
     Arc::new(Tester {
         turns,
-        edited: users_steps.filter_map(|step| step.changed_node().map(str::to_string)).collect(),
         check_restart,
         checkpoints,
         plan: run.plan,
@@ -101,13 +100,19 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
     })
 }
 
+/// Returns whether a step is known to restart the kubelet.
+pub(crate) fn restarts_kubelet(step: &Step, effects: &Effects) -> bool {
+    let is_named = matches!(step.text_arg(Role::Service), Some("kubelet" | "kubelet.service"));
+    Name::KubeletRestarted.is_in(&step.ensures)
+        || (step.kind == Kind::Restart && is_named)
+        || (step.kind == Kind::Command && effects.does_to(Start, Some("kubelet")) == Answer::Yes)
+}
+
 /// The tests of one run.
 struct Tester {
     plan: Arc<Plan>,
     /// The nodes and the node groups that the plan tests.
     turns: HashMap<String, Turn>,
-    /// The nodes that the user's steps change. For the others, the plan's checks still hold at their restart.
-    edited: HashSet<String>,
     check_restart: RestartCheck,
     checkpoints: Option<Checkpoints>,
     notes: Mutex<Notes>,
@@ -159,23 +164,28 @@ impl NodeTests for Tester {
 
     async fn before_restart(&self, cx: &Context, id: StepId) -> Result<()> {
         let step = self.plan.step(id);
-        let name = step.changed_node().filter(|name| self.edited.contains(*name));
+        let name = step.changed_node();
         let Some(node) = name.and_then(|name| cx.inventory.nodes.get(name)) else { return Ok(()) };
         let (host, effects) = (Host::named(cx, node), local_files::effects(step, &cx.playbook_dir));
         let boots = Name::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Answer::Yes;
-        let restarts = boots || Name::KubeletRestarted.is_in(&step.ensures);
+        let restarts = boots || restarts_kubelet(step, &effects);
         // A step that does more than restart may be the repair, and so may the restart of a node that is down.
-        if !restarts || !effects.only(&[Reboot, Interrupt]) || !node.ready || !host.has_systemd() {
+        if !restarts || !effects.only_restart() || !node.ready || !host.has_systemd() {
             return Ok(());
         }
-        (self.check_restart)(cx, node, boots).await?;
 
-        // Only the first reboot counts, because it may lose a mount itself.
-        let known = self.notes().before.get(&node.name).map(|before| before.facts.clone());
-        if let Some(mut facts) = known.filter(|facts| boots && facts.contains_key(MOUNT))
-            && !facts.contains_key(AT_REBOOT)
-        {
-            facts.extend(on_host::ask(&host).await?.remove(MOUNT).map(|now| (AT_REBOOT.to_string(), now)));
+        let mut facts = self.notes().before.get(&node.name).cloned().unwrap_or_default().facts;
+        let mut edits = Effects::default();
+        for earlier in self.plan.steps[..=id.0 as usize].iter().filter(|own| own.changed_node() == name) {
+            edits.append(local_files::effects(earlier, &cx.playbook_dir));
+        }
+        // Swap that is on may have a source that kup cannot see, so a boot only ends it if the run has removed one.
+        let ends_swap = facts::get(&facts, AT_BOOT, "swap").is_some()
+            || [Swap, Disks].iter().any(|change| edits.does_to(*change, None) == Answer::Yes);
+        (self.check_restart)(cx, node, (boots, boots && ends_swap)).await?;
+
+        if boots && facts.contains_key(MOUNT) && !edits.commands().is_empty() {
+            compare::note_reboot(&mut facts, &on_host::ask(&host).await?);
             self.report(Tested { node: node.name.clone(), before: Some(facts), ..Tested::default() });
         }
         Ok(())

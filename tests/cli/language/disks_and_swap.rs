@@ -93,6 +93,8 @@ fn the_plan_accepts_the_usual_ways_to_turn_swap_off() {
         "tail -n +2 /proc/swaps | cut -d ' ' -f 1 | xargs swapoff",
         "apt-get purge -y zram-tools",
         "rm /swap.img",
+        "puppet agent -t",
+        "/opt/site/prepare-node --version 2",
         "touch /etc/cron.d/a; truncate -s 0 /etc/systemd/zram-generator.conf",
     ];
     let service = r#"ensure service "zramswap" enabled=false"#.to_string();
@@ -108,6 +110,7 @@ fn a_command_that_only_reads_repairs_nothing() {
         "swapon --show; swapon; zramctl; command -v swapoff",
         "grep swap /etc/fstab > /tmp/swap; findmnt --verify",
         "echo swapoff -a; sysctl vm.swappiness=1",
+        "apt-get -s purge zram-tools; swapoff --version; swaplabel /dev/sda2; lscpu",
     ];
     let query = r#"read command "own-report swap /etc/fstab""#.to_string();
     for step in lines.map(command).into_iter().chain([query]) {
@@ -141,7 +144,10 @@ fn run(setup: Setup, text: &str, kill: Option<usize>) -> (End, usize) {
             Event::StepFailed { failure, .. } => Some(failure.message.clone()),
             _ => None,
         });
-        let has_restarted = run.changed(&store).iter().any(|key| key.contains("/re"));
+        let has_restarted = run
+            .changed(&store)
+            .iter()
+            .any(|key| key.contains("/re") || (key.contains("/run-command") && key.ends_with('2')));
         (End { failure, has_restarted, is_cordoned: is_cordoned(&run) }, events.len())
     }))
 }
@@ -153,6 +159,8 @@ fn is_cordoned(run: &SimulatedRun) -> bool {
 #[test]
 fn the_run_stops_before_a_restart_unless_the_repair_has_worked() {
     let user_reboot = command("reboot");
+    let user_restart = command("systemctl daemon-reload && systemctl restart kubelet");
+    let service = r#"restart service "kubelet""#;
     for (setup, line, restart, failure) in [
         (SWAP_IN_FSTAB, "swapoff -a", REBOOT, Some("enables swap at the next boot")),
         (SWAP_IN_FSTAB, "swapoff -a", &user_reboot, Some("enables swap at the next boot")),
@@ -162,6 +170,12 @@ fn the_run_stops_before_a_restart_unless_the_repair_has_worked() {
         (SWAP_IS_ON, "systemctl disable zramswap", RESTART, Some("swap is on")),
         (SWAP_IS_ON, "swapoff -a", RESTART, None),
         (SWAP_IS_ON, "echo 'failSwapOn: false' >> /var/lib/kubelet/config.yaml", RESTART, None),
+        (SWAP_IS_ON, "disable-swap.sh || true", REBOOT, Some("swap is on")),
+        (SWAP_IS_ON, "true", service, Some("swap is on")),
+        (SWAP_IS_ON, "swapoff -a", service, None),
+        (SWAP_IS_ON, "true", &user_restart, Some("swap is on")),
+        (SWAP_IS_ON, "swapoff -a", &user_restart, None),
+        (SWAP_IS_ON, "true", &command("swapoff -a && systemctl restart kubelet"), None),
         (MISSING_DISK, "sed -i /sdd1/d /etc/fstab", REBOOT, Some("`/dev/sdc1` in /etc/fstab does not exist")),
         (MISSING_DISK, "sed -i /sdc1/d /etc/fstab", REBOOT, None),
     ] {
@@ -169,6 +183,46 @@ fn the_run_stops_before_a_restart_unless_the_repair_has_worked() {
         assert_eq!(end.failure.is_some(), failure.is_some(), "{line}: {end:?}");
         assert!(failure.is_none_or(|text| end.failure.as_ref().unwrap().contains(text)), "{line}: {end:?}");
         assert_eq!(end.has_restarted, failure.is_none(), "{line}: {end:?}");
+    }
+}
+
+#[test]
+fn the_run_asks_a_node_that_no_step_of_the_user_changes() {
+    let service = r#"restart service "kubelet""#;
+    for (setup, restart) in [(SWAP_IN_FSTAB, REBOOT), (SWAP_IS_ON, REBOOT), (SWAP_IS_ON, service)] {
+        let (end, _) = run(setup, &playbook("", restart), None);
+        assert!(
+            end.failure.as_ref().is_some_and(|text| text.contains("will not start")),
+            "{restart}: {end:?}"
+        );
+    }
+    assert_eq!(run(SWAP_IN_FSTAB, &playbook("", service), None).0.failure, None);
+}
+
+#[test]
+fn a_boot_may_end_the_swap_that_a_step_has_removed_from_fstab() {
+    let setup = (SWAP_IS_ON.0, SWAP_IN_FSTAB.1);
+    let (end, _) = run(setup, &playbook(&command("sed -i /swap/d /etc/fstab"), REBOOT), None);
+    // The simulator's swap outlasts any boot, so the kubelet only fails after it.
+    assert!(
+        end.failure.as_ref().is_some_and(|text| text.contains("kubelet") && !text.contains("will not start")),
+        "{end:?}"
+    );
+}
+
+#[test]
+fn an_unknown_binary_lifts_the_refusal_only_if_the_run_checks_after_it() {
+    let puppet = command("puppet agent -t");
+    let service = r#"restart service "kubelet""#;
+    for (first, second, exit) in [
+        (puppet.as_str(), REBOOT, 0),
+        (&puppet, service, 0),
+        ("", service, 4),
+        (RESTART, &puppet, 4),
+        ("", &command("puppet agent -t && systemctl restart kubelet"), 4),
+    ] {
+        let kup = Kup::new().with("p.kup", playbook(first, second));
+        kup.run("plan p.kup --sim 1+2@v1.33.4 --fault F53@w1").exits(exit).says("swap is on");
     }
 }
 

@@ -73,6 +73,23 @@ LISTEN 0 4096 [::]:31000 [::]:* users:(("kube-proxy",pid=7,fd=9))'; }
 }
 
 #[test]
+fn host_tells_local_disks_from_the_other_lines_of_fstab() {
+    let fstab = "UUID=1 / ext4 defaults\nUUID=2 /kup-a/ xfs nofail\n#/dev/b /kup-b xfs defaults\n/dev/c /kup-c xfs noauto\n\
+                 /dev/d /kup-d xfs _netdev\n/dev/e /kup-e xfs x-systemd.automount\nnas:/f /kup-f nfs4 defaults\n\
+                 /dev/g /run/kup-g xfs defaults\n";
+    for shell in shells() {
+        for swap in ["/swap.img none swap sw", "#/swap.img none swap sw"] {
+            shell.put_program("fstab", &format!("{fstab}{swap}\n"));
+            let code = script(HOST).replace("/etc/fstab", "fstab").replace("/systemd/", "/no-systemd/");
+            let said = shell.ask(&code, &[]);
+            let disks = Vec::from_iter(said.lines().filter(|line| line.ends_with(" disk")));
+            assert_eq!(disks, ["at-boot /kup-a disk"]);
+            assert_eq!(said.contains("at-boot swap\n"), !swap.starts_with('#'), "{said}");
+        }
+    }
+}
+
+#[test]
 fn reach_sends_one_datagram_of_any_size_and_reads_the_code_of_the_answer() {
     let Some(shell) = Shell::new("bash") else { return };
     let server = UdpSocket::bind("127.0.0.1:0").unwrap();

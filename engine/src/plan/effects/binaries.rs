@@ -6,9 +6,9 @@ use crate::shell::{SimpleCommand, name_of};
 
 /// The binaries that change nothing, unless [`WRITERS`] says so.
 const READERS: &str = ": [ [[ apt-cache awk basename blkid cat cd cmp cut date df diff dirname dmesg dpkg-query du echo egrep exit \
-    export false fgrep findmnt free getent grep head hostname id journalctl jq local logger ls lsblk lsmod lsof md5sum \
-    mountpoint netstat pgrep pidof ping printf ps pwd read readlink readonly realpath return sed seq set sha256sum shift sleep sort ss \
-    stat tail tee test tr true type uname uniq uptime wc which yq";
+    export false fgrep findmnt free getent grep head hostname id journalctl jq local logger ls lsblk lscpu lsmod lsof lspci md5sum \
+    mountpoint netstat nproc pgrep pidof ping printf ps pwd read readlink readonly realpath return sed seq set sha256sum shift sleep sort ss \
+    stat tail tee test tr true type uname uniq uptime vmstat wc which yq";
 
 const SERVICES: &str = "service systemctl";
 const KILLERS: &str = "kill killall pkill";
@@ -66,6 +66,7 @@ const TABLE: &[(&str, &str, &[Change])] = &[
     ("iptables ip6tables nft", "DROP REJECT drop reject -D delete", &[ClosePort]),
     ("ufw firewall-cmd", "deny reject delete --remove-port*", &[ClosePort]),
     ("ip ifconfig nmcli route iptables ip6tables nft ufw firewall-cmd", "", &[Other]),
+    ("apt apt-get", "-s --simulate --dry-run", &[]),
     ("apt-mark", "hold", &[Holds]),
     ("apt-mark", "", &[Harmless]),
     (PACKAGES, "versionlock+delete versionlock+clear versionlock+list", &[Harmless]),
@@ -74,7 +75,7 @@ const TABLE: &[(&str, &str, &[Change])] = &[
     ("apt apt-get", "-d", &[Download]),
     ("crictl ctr docker kubeadm nerdctl podman", "pull", &[Download]),
     ("apt apt-get", "update", &[Repositories]),
-    (PACKAGES, "list policy search show -l -qa", &[]),
+    (PACKAGES, "list policy search show -l -qa --assumeno --dry-run", &[]),
     (PACKAGES, "", &[Packages]),
     ("kubeadm", "--dry-run plan diff check-expiration version", &[]),
     ("kubeadm", "certs+renew", &[Certificates]),
@@ -123,7 +124,8 @@ pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
         _ if is_restart_script(binary) => return Some(vec![Reload, Other]),
         ("haproxy", ["-c", ..])
         | ("command", ["-v", ..])
-        | (_, ["-t"])
+        | (_, ["-t" | "--help" | "--version"])
+        | ("swaplabel", [_])
         | ("mount" | "swapon" | "zramctl", []) => return Some(Vec::new()),
         ("find", _) if !["-delete", "-exec*", "-ok*", "-fprint*"].into_iter().any(has) => {
             return Some(Vec::new());

@@ -212,6 +212,11 @@ impl Effects {
         causes.into_iter().max_by_key(|command| command.does_to(change, subject))
     }
 
+    /// Returns the first binary that kup does not know.
+    pub fn unknown_binary(&self) -> Option<&str> {
+        self.0.iter().find(|command| command.changes.is_none()).map(Command::binary)
+    }
+
     /// Returns whether kup has stopped reading the commands, because they are nested too deeply.
     pub fn is_too_deep(&self) -> bool {
         self.0.iter().any(|command| command.binary() == TOO_DEEP)
@@ -220,6 +225,12 @@ impl Effects {
     /// Returns whether all binaries are known, and make only these changes besides those through files.
     pub fn only(&self, allowed: &[Change]) -> bool {
         self.0.iter().all(|command| command.only(allowed))
+    }
+
+    /// Returns whether the commands at most restart or reboot, so that they cannot be the repair of swap or a disk.
+    pub fn only_restart(&self) -> bool {
+        self.only(&[Change::Reboot, Change::Interrupt, Change::Reload, Change::Start])
+            && self.does(Change::Swap) == Answer::No
     }
 
     /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.

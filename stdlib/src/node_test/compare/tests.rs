@@ -162,6 +162,44 @@ fn a_disk_must_return_if_it_was_mounted_at_the_reboot_or_is_still_in_fstab() {
 }
 
 #[test]
+fn an_unused_mount_must_return_only_if_it_is_a_local_disk_in_fstab() {
+    for (before, now, is_lost) in [
+        ("mount /srv xfs", "at-boot /srv disk", true),
+        ("mount /srv nfs4", "at-boot /srv enabled", false),
+        ("mount /srv xfs", "", false),
+        ("mount\nat-boot /srv disk", "at-boot /srv disk", false),
+    ] {
+        let (losses, _) = compared(before, &format!("mount\n{now}"), &Asked::default());
+        assert_eq!(!losses.is_empty(), is_lost, "{before}: {now}");
+    }
+}
+
+#[test]
+fn a_disk_that_a_step_adds_to_fstab_must_be_there_after_the_reboot() {
+    let (listed, both) = ("at-boot /data disk", "at-boot /data disk\nmount /data xfs");
+    for (before, at_reboot, now, is_lost) in [
+        ("", both, listed, true),
+        ("", listed, listed, true),
+        (listed, both, listed, true),
+        ("", "mount /data nfs4\nat-boot /data enabled", "at-boot /data enabled", true),
+        ("", both, both, false),
+        ("", listed, "at-boot /data disk\nmount /data xfs, read-only", false),
+        // It was missing before the run.
+        (listed, listed, listed, false),
+        // A temporary mount, and a rollback.
+        ("", "mount /data iso9660", "", false),
+        ("", both, "", false),
+    ] {
+        let read = |text: &str| facts::read(&format!("mount / ext4\n{text}"));
+        let mut baseline = read(before);
+        note_reboot(&mut baseline, &read(at_reboot));
+        let look = Look { facts: read(now), folders: vec!["/data/kubelet".to_string()], ..Look::default() };
+        let result = compare(&baseline, &look, &HostPaths::default(), &Asked::default());
+        assert_eq!(!result.losses.is_empty(), is_lost, "{before}; {at_reboot}; {now}");
+    }
+}
+
+#[test]
 fn the_mounts_of_containers_never_count_but_the_disks_around_them_do() {
     let agent = json!({"volumes": [{"hostPath": {"path": "/"}}, {"hostPath": {"path": "/var/lib/docker/containers"}}]});
     let mut paths = HostPaths::default();

@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use runtime::local_files;
 use runtime::session::Session;
 
-use super::{Found, context, merge, note_doubt};
+use super::{Found, context, doubt_about, merge};
 use crate::finding::{CERTIFICATE_EXPIRY, is_renewal};
 use crate::host::together;
 use crate::kubeadm::certificates::{Certificate, Certificates};
@@ -87,7 +87,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: 
         }
         let mut finding = CERTIFICATE_EXPIRY.on(&node.name, text).with_hint(hint);
         if let (Some(_), (Answer::Unknown, earlier)) = (fatal, &renewal) {
-            note_doubt(&mut finding, earlier);
+            finding.text += &doubt_about(earlier);
         }
         all.push(Found { step, refuses, finding });
     }

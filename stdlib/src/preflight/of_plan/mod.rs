@@ -8,6 +8,7 @@ use std::sync::Arc;
 use dsl::program::{Effect, Kind, Property, Role};
 use engine::claim::Name;
 use engine::component::versioned;
+use engine::plan::effects::Change::Start;
 use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
@@ -65,6 +66,8 @@ struct Turn {
     changes_repository: bool,
     /// What the user's steps do until the node boots.
     earlier: Effects,
+    /// An unknown binary before the first restart, if the run checks the node before each one.
+    unknown_binary: Option<String>,
     /// Whether one of kup's verbs replaces the kubelet's configuration.
     configures_kubelet: bool,
     /// Whether the plan's new settings for all kubelets decide about swap.
@@ -206,23 +209,21 @@ fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Turn> {
 
         // An unknown binary does not count as a restart, or each script would get these checks.
         let effects = local_files::effects(step, &cx.playbook_dir);
-        let starts = |units: &[&str]| {
-            step.kind == Kind::Command
-                && units.iter().any(|unit| effects.does_to(Change::Start, Some(unit)) == Answer::Yes)
-        };
+        let starts = |unit| step.kind == Kind::Command && effects.does_to(Start, Some(unit)) == Answer::Yes;
         let boots = effects.does(Change::Reboot) == Answer::Yes || Name::Kernel.is_in(&step.ensures);
         let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
-        let starts_runtime = boots || restarts_runtime || starts(&runtimes::units(node));
-        let starts_kubelet =
-            writes_settings || starts(&["kubelet"]) || Name::KubeletRestarted.is_in(&step.ensures);
+        let starts_runtime = boots || restarts_runtime || runtimes::units(node).into_iter().any(starts);
+        if starts_runtime || writes_settings || node_test::restarts_kubelet(step, &effects) {
+            if *turn.restart.get_or_insert(id) == id {
+                turn.unknown_binary = turn.earlier.unknown_binary().map(str::to_string);
+            }
+            turn.unknown_binary.take_if(|_| writes_settings || !effects.only_restart() || !node.ready);
+        }
         if !turn.boots {
             turn.earlier.append(effects);
         }
         turn.boots |= boots;
         turn.starts_runtime |= starts_runtime;
-        if starts_runtime || starts_kubelet {
-            turn.restart.get_or_insert(id);
-        }
 
         if turn.os_upgrade.is_none() {
             turn.changes_repository |= changes_minor(step, node);
@@ -276,8 +277,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<F
         });
         for mut finding in findings.named {
             // A node that is down has nothing to lose, and the plan may be its repair.
-            let works = node.ready || node.outside_cluster;
-            let refuses = works && !may_repair(&turn, node, &mut finding);
+            let refuses = (node.ready || node.outside_cluster) && !may_repair(&turn, node, &mut finding);
             all.push(Found { step, refuses, finding });
         }
         all.extend(findings.warnings.into_iter().map(|finding| Found { step, refuses: false, finding }));
@@ -320,16 +320,20 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
 }
 
 /// Fails if swap or a missing disk would keep a node from returning. The run asks this just before a restart or a reboot, because
-/// the plan cannot tell what the user's steps achieve.
-pub(crate) async fn check_restart(cx: &Context, node: &Node, boots: bool) -> Result<()> {
+/// the plan cannot tell what the user's steps achieve, or what changes during an approval.
+pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap): (bool, bool)) -> Result<()> {
     let queries = [start::queries(), boot::queries(&Host::named(cx, node), node), swap::queries()];
-    let mut kubelet = Kubelet::read(cx, node, queries.concat()).await?;
+    // Without the permission to read this, the plan has warned.
+    let read = if_available(Kubelet::read(cx, node, queries.concat()).await)?;
+    let Some(mut kubelet) = read else { return Ok(()) };
     let mut findings = Findings::default();
     // A step may have given the kubelet a flag that systemd does not show yet.
-    match (start::has_own_kubelet(node) && !kubelet.is_outdated(), boots) {
-        (true, true) => swap::at_boot(cx, &mut kubelet, &mut findings).await?,
-        (true, false) => start::kubelet(&kubelet, &mut findings),
-        (false, _) => {}
+    let is_known = start::has_own_kubelet(node) && !kubelet.is_outdated();
+    if is_known && boots {
+        swap::at_boot(cx, &mut kubelet, &mut findings).await?;
+    }
+    if is_known && !ends_swap && findings.named.is_empty() {
+        start::kubelet(&kubelet, &mut findings);
     }
     if boots {
         boot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
@@ -357,26 +361,26 @@ fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
         (NOT_ENABLED, Change::Enable, Some("kubelet")),
     ];
     repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
-    if turn.boots {
-        repairs.push((SWAP, Change::Disks, None));
-    }
+    repairs.extend(turn.boots.then_some((SWAP, Change::Disks, None)));
 
     repairs.retain(|(kind, ..)| kind.is(finding));
     let best = repairs.iter().max_by_key(|(_, change, subject)| turn.earlier.does_to(*change, *subject));
     let Some(&(_, change, subject)) = best else { return false };
-    let Some(command) = turn.earlier.cause(change, subject) else { return false };
-    if turn.earlier.does_to(change, subject) == Answer::Unknown {
-        note_doubt(finding, command.binary());
-    } else {
-        finding.text += "; this is only a warning, because an earlier step may fix it";
-    }
+    let cause = turn.earlier.cause(change, subject).map(|command| command.binary());
+    // The run checks these itself, so any unknown binary may be the repair.
+    let doubt = turn.unknown_binary.as_deref().filter(|_| SWAP.is(finding) || LOST_AT_BOOT.is(finding));
+    let Some(binary) = cause.or(doubt) else { return false };
+    finding.text += &match turn.earlier.does_to(change, subject) {
+        Answer::Yes => "; this is only a warning, because an earlier step may fix it".to_string(),
+        Answer::Unknown | Answer::No => doubt_about(binary),
+    };
     true
 }
 
 /// Says that a finding is only a warning because of an unknown binary.
-fn note_doubt(finding: &mut Finding, binary: &str) {
-    let doubt = format!("; this is only a warning, because kup does not know whether `{binary}` fixes it");
-    finding.text += &failure::printable(&doubt);
+fn doubt_about(binary: &str) -> String {
+    let binary = failure::printable(binary);
+    format!("; this is only a warning, because kup does not know whether `{binary}` fixes it")
 }
 
 /// Adds a finding. Equal ones of several nodes become one.

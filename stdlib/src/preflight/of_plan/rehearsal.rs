@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use dsl::program::{Kind, Role};
 use engine::claim::Name;
 use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, Step, StepId};
@@ -11,6 +10,7 @@ use runtime::local_files::effects;
 use runtime::session::Session;
 
 use crate::kubeadm::upgrade;
+use crate::node_test;
 use crate::packages::Packages;
 use crate::verb::*;
 
@@ -65,11 +65,8 @@ pub fn doubt<'p>(plan: &'p Plan, playbook_dir: &Path, id: StepId) -> Option<&'p 
 /// Returns whether a step starts the installed kubelet of its node.
 pub fn restarts_kubelet(step: &Step, playbook_dir: &Path) -> bool {
     let effects = effects(step, playbook_dir);
-    [Name::Kubelet, Name::KubeletRestarted, Name::Kernel].iter().any(|name| name.is_in(&step.ensures))
-        || (step.kind == Kind::Restart
-            && step
-                .text_arg(Role::Service)
-                .is_some_and(|unit| unit.trim_end_matches(".service") == "kubelet"))
+    [Name::Kubelet, Name::Kernel].iter().any(|name| name.is_in(&step.ensures))
+        || node_test::restarts_kubelet(step, &effects)
         || effects.does(Change::Reboot) == Answer::Yes
         || effects.does_to(Change::Start, Some("kubelet")) != Answer::No
 }
