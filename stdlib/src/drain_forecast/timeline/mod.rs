@@ -420,12 +420,6 @@ impl Timeline {
             self.pass_until(at);
         }
 
-        // A member that finds no place again would stop a later drain or the last wait.
-        for (victim, by, drained) in std::mem::take(&mut self.preempted) {
-            if self.cluster.pods[victim].node.is_none() {
-                self.note_harm(victim, by, drained);
-            }
-        }
         self.note_tight_fits();
         self.seen.drains = self.conclude_drains();
         for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {

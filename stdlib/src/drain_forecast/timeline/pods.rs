@@ -98,7 +98,7 @@ impl Timeline {
         self.start(pod, node);
     }
 
-    pub(super) fn note_harm(&mut self, victim: PodId, by: PodId, drained: NodeId) {
+    fn note_harm(&mut self, victim: PodId, by: PodId, drained: NodeId) {
         let app = self.cluster.pods[victim].app;
         self.seen.preemptions.insert(app, self.cluster.pods[by].app);
         self.note_pause(app, Pause::Preempted, drained);
@@ -146,6 +146,16 @@ impl Timeline {
                 self.start(pod, node);
             } else {
                 self.add_unschedulable(pod);
+            }
+        }
+
+        // After a preemption, a member that finds no place even now would stop a later drain, or the last wait.
+        if self.drained.keys().all(|node| !self.cluster.placement.nodes[*node].is_out) {
+            for (victim, by, drained) in std::mem::take(&mut self.preempted) {
+                let is_member = |pod: &PodId| self.cluster.pods[*pod].app == self.cluster.pods[victim].app;
+                if self.unschedulable.iter().any(|pod| is_member(pod) && self.new_pods.contains_key(pod)) {
+                    self.note_harm(victim, by, drained);
+                }
             }
         }
     }
