@@ -455,6 +455,7 @@ impl Timeline {
     fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, app: AppId, cause: Pause) {
         if drain.timed_since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
             self.note_pause(app, cause, node);
+            self.records[drain.record].times_out = true;
             drain.timed_since = Some(self.now);
         }
     }

@@ -27,6 +27,7 @@ pub(super) struct Record {
     /// Whether the node takes pods again after this drain.
     pub(super) comes_back: bool,
     pub(super) timeout: u64,
+    pub(super) times_out: bool,
     /// The longest grace period of the evicted pods, in seconds.
     pub(super) grace: u64,
     /// The longest start of a pod that has started before the old one was evicted.
@@ -92,6 +93,9 @@ impl Record {
 
         if self.grace >= LONG_GRACE {
             texts.push(format!("pods may take {} to terminate", duration(self.grace * 1000)));
+        }
+        if self.times_out || self.grace * 1000 > self.timeout {
+            texts.push(format!("it may exceed its {}m timeout", self.timeout / 60_000));
         }
         texts
     }
