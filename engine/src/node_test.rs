@@ -1,4 +1,4 @@
-//! What a run knows of its nodes from before their first change. `try node` compares each node with this. The notes follow from
+//! The state of a run's nodes before their first change. `try node` compares each node with this. The notes follow from
 //! the journal, so a resumed run compares with the same facts.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,10 +30,10 @@ pub struct Tested {
     /// Its facts, if this is the test before its first change, or adds to that test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<Facts>,
-    /// What the change has made different, unless an earlier node has shown it.
+    /// The differences after the change, except those that an earlier node has shown.
     #[serde(skip_serializing_if = "omits")]
     pub differences: Vec<String>,
-    /// What kup could not test, each with the reason.
+    /// The tests that kup could not run, each with the reason.
     #[serde(skip_serializing_if = "omits")]
     pub untested: Vec<String>,
     /// The regressions of this node that a user has accepted.

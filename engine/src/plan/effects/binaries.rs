@@ -4,7 +4,7 @@ use super::Change::{self, *};
 use super::Effects;
 use crate::shell::{SimpleCommand, name_of};
 
-/// The binaries that change nothing, unless [`WRITERS`] says so.
+/// The binaries that change nothing, except for the uses in [`WRITERS`].
 const READERS: &str = ": [ [[ apt-cache awk basename blkid cat cd cmp cut date df diff dirname dmesg dpkg-query du echo egrep exit \
     export false fgrep findmnt free getent grep head hostname id journalctl jq local logger ls lsblk lscpu lsmod lsof lspci md5sum \
     mountpoint netstat nproc pgrep pidof ping printf ps pwd read readlink readonly realpath return sed seq set sha256sum shift sleep sort ss \

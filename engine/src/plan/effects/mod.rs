@@ -90,17 +90,17 @@ pub enum Change {
 pub struct Command {
     /// The binary and its arguments.
     words: Vec<String>,
-    /// What the binary does; `None` if it is unknown.
+    /// The effect of the binary; `None` if it is unknown.
     changes: Option<Vec<Change>>,
     /// The paths, units, ports and other names in its arguments.
     names: Vec<String>,
-    /// What it changes through the files that it writes.
+    /// The effects of the files that it writes.
     edits: Vec<Edit>,
     /// Whether it only computes an argument of a restart.
     is_for_restart: bool,
 }
 
-/// What one or more steps do, in order.
+/// The effects of one or more steps, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Effects(Vec<Command>);
 
