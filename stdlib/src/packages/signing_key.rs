@@ -97,11 +97,19 @@ impl Keyring {
         if !path.ends_with(".asc") {
             return plain;
         }
+        // The checksum is optional, but without it gpg 2.2 cannot find the end of a text that has no padding.
+        let checksum = STANDARD.encode(&crc24(&plain).to_be_bytes()[1..]);
         let text = STANDARD.encode(plain);
         let lines: Vec<&str> =
             text.as_bytes().chunks(64).filter_map(|line| std::str::from_utf8(line).ok()).collect();
-        format!("{BEGIN}\n\n{}\n{END}\n", lines.join("\n")).into_bytes()
+        format!("{BEGIN}\n\n{}\n={checksum}\n{END}\n", lines.join("\n")).into_bytes()
     }
+}
+
+/// Computes the checksum of an armor (RFC 4880, 6.1).
+fn crc24(bytes: &[u8]) -> u32 {
+    let shift = |crc: u32, _| if crc & 0x80_0000 == 0 { crc << 1 } else { (crc << 1) ^ 0x186_4cfb };
+    bytes.iter().fold(0xb7_04ce, |crc, byte| (0..8).fold(crc ^ (u32::from(*byte) << 16), shift))
 }
 
 /// Returns when a clear-signed file, such as `InRelease`, was signed.
