@@ -60,14 +60,14 @@ fn another_run_upgrades_only_the_worker_that_joined_during_the_first_one() {
         let kup = Kup::new();
         let store = Store::new(kup.state());
         let first = SimulatedRun::new(&UPGRADE, &program).await;
-        assert_eq!(first.begin(&store, None).await, Some(Outcome::Paused), "w6 has the old version");
+        assert_eq!(first.begin(&store, None).await, Some(Outcome::Done), "w6 is only left to do");
         assert_eq!(joined(&first, &store), [["w6"]]);
         first.store_command(&store, &UPGRADE);
         let status = kup.run("status").exits(0).prints("joined during the run: w6");
-        status.prints("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w6\nnext: kup resume ");
+        status.prints("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w6\n");
 
         let second = upgrade_only("w6", &first, &program, &store).await;
-        let status = kup.run(&format!("status {}", first.run)).exits(0).prints("next: kup resume ");
+        let status = kup.run(&format!("status {}", first.run)).exits(0);
         assert!(!status.stdout.contains("--only"), "the second run has included w6:\n{}", status.stdout);
         // A node of another cluster can have the same name.
         let folder = store.open(Some(second.run)).unwrap();
@@ -75,8 +75,6 @@ fn another_run_upgrades_only_the_worker_that_joined_during_the_first_one() {
         other.inventory.cluster = "another".into();
         folder.save(&other).unwrap();
         kup.run(&format!("status {}", first.run)).exits(0).prints(" --only w6\n");
-
-        assert_eq!(first.resume(&store, &ann(), resumed()).await, Outcome::Done);
     });
 }
 
