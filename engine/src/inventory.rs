@@ -24,6 +24,9 @@ pub struct Inventory {
     /// contains the chosen ones.
     #[serde(skip)]
     pub releases: ReleaseTable,
+    /// The intermediate versions that the nodes' repositories have replaced in `releases`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stops: Vec<Version>,
     /// The nodes by name: control plane nodes first, hosts of an external etcd last, and each group sorted by name.
     #[serde(serialize_with = "write_nodes", deserialize_with = "read_nodes")]
     pub nodes: IndexMap<String, Node>,
@@ -380,7 +383,7 @@ impl Facts for Inventory {
     fn hops(&self, to: &Version) -> Result<Vec<Value>, String> {
         let apiserver = self.version.as_ref().ok_or("the API server version is unknown")?;
         let kubelet = self.nodes.values().filter_map(|node| node.kubelet.as_ref()).min();
-        let mut hops = self.releases.upgrade_path(apiserver, kubelet, to)?;
+        let mut hops = self.releases.clone().with_stops(&self.stops).upgrade_path(apiserver, kubelet, to)?;
         let last = hops.len().saturating_sub(1);
         // kup chooses the intermediate versions, so they must not downgrade a node.
         for hop in &mut hops[..last] {

@@ -25,6 +25,16 @@ pub struct UpgradeStop {
 }
 
 impl ReleaseTable {
+    /// Replaces the releases of some minor versions.
+    pub fn with_stops(mut self, stops: &[Version]) -> ReleaseTable {
+        for release in &mut self.releases {
+            if let Some(stop) = stops.iter().find(|stop| stop.minor() == release.minor()) {
+                release.clone_from(stop);
+            }
+        }
+        self
+    }
+
     /// Returns the stops from the oldest API server and the oldest kubelet to a version, with as few kubelet
     /// upgrades as possible. Kubelets keep their version as long as they may, and reach the target with the
     /// last stop. The last stop is always included, so that a second run checks everything and changes nothing.

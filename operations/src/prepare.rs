@@ -2,6 +2,7 @@
 
 use runtime::download::Download;
 use runtime::port::Ports;
+use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::{Environment, sudo};
 use crate::options::RunOptions;
@@ -14,28 +15,62 @@ use crate::record::cluster_name::ClusterName;
 use crate::review::review;
 use crate::{Context, Error, Result};
 
-/// A connection to a cluster and its nodes. Several plans can share it, so that kup asks for a password only once.
+/// Opens the connection of a command. The choice of a version and the plan share it, so that kup logs in and prompts only once.
+pub struct Connector {
+    may_ask: bool,
+    kept: Option<Connection>,
+}
+
+impl Connector {
+    /// With `may_ask`, kup prompts for the sudo password if it needs one that no option gives.
+    pub fn new(may_ask: bool) -> Connector {
+        Connector { may_ask, kept: None }
+    }
+
+    /// Connects, unless a connection was kept. This must be called inside the runtime of the environment.
+    #[runtime::boxed(?Send)]
+    pub async fn connect(
+        &mut self,
+        cx: &Context,
+        environment: &Environment,
+        args: &RunOptions,
+    ) -> Result<Connection> {
+        if let Some(kept) = self.kept.take() {
+            return Ok(kept);
+        }
+        let (ports, cluster) = environment.connect_named(cx).await?;
+        let cluster = cluster.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
+        Ok(Connection { context: cx.clone(), ports, cluster, may_ask: self.may_ask })
+    }
+
+    /// Keeps a connection to real machines. A simulated cluster ends with its runtime.
+    pub(crate) fn keep(&mut self, connection: Connection, environment: &Environment) {
+        self.kept = environment.is_real().then_some(connection);
+    }
+}
+
+/// A connection to a cluster and its nodes. Several plans can share it.
 pub struct Connection {
     /// The context for all that follows. Its options have `--ask-sudo-password` as soon as kup has had to ask.
     pub context: Context,
-    ports: Ports,
+    pub(crate) ports: Ports,
     cluster: ClusterName,
     may_ask: bool,
 }
 
 impl Connection {
-    /// Connects. With `may_ask`, kup asks for the password of sudo if a plan needs one that no option gives. This must be
-    /// called inside the runtime of the environment.
-    #[runtime::boxed(?Send)]
-    pub async fn open(
-        cx: &Context,
+    /// Prompts for the sudo password if that may open these nodes. Returns whether it has done so.
+    pub(crate) async fn prompt(
+        &mut self,
         environment: &Environment,
-        args: &RunOptions,
-        may_ask: bool,
-    ) -> Result<Connection> {
-        let (ports, cluster) = environment.connect_named(cx).await?;
-        let cluster = cluster.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
-        Ok(Connection { context: cx.clone(), ports, cluster, may_ask })
+        closed: &[NodeWithoutRoot],
+    ) -> Result<bool> {
+        let asks = sudo::asks_again(&self.context)
+            || (self.may_ask && sudo::begins_to_ask(&mut self.context, closed));
+        if asks {
+            self.ports = environment.connect(&self.context).await?;
+        }
+        Ok(asks)
     }
 
     /// Makes a plan, without its review.
@@ -48,12 +83,9 @@ impl Connection {
             };
 
             let Refusal::Sudo(closed) = &refusal else { return Err(request.error(&self.context, refusal)) };
-            let asks = sudo::asks_again(&self.context)
-                || (self.may_ask && sudo::begins_to_ask(&mut self.context, closed));
-            if !asks {
+            if !self.prompt(&request.environment, closed).await? {
                 return Err(request.error(&self.context, refusal));
             }
-            self.ports = request.environment.connect(&self.context).await?;
         }
     }
 

@@ -47,6 +47,7 @@ mod watch;
 mod why;
 
 use operations::options::Job;
+use operations::prepare::Connector;
 use operations::{Exit, Result};
 
 use self::misplaced_node::RunArgument;
@@ -76,13 +77,16 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Tables { .. } => add::list_tables(cli.console),
         Command::Plan { args, form, untrusted } => match args.job()? {
             Job::Upgrade(version) => upgrade::plan(cli, &version, &form, untrusted),
-            Job::Playbook(options) => plan::plan(cli, &options, &form, untrusted),
+            Job::Playbook(options) => plan::plan(cli, &options, &form, untrusted, Connector::new(true)),
         },
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
         Command::Run(command) => match command.args.job()? {
             Job::Upgrade(version) => upgrade::run(cli, &version, command),
-            Job::Playbook(_) => run::run(cli, &command.into()),
+            Job::Playbook(_) => {
+                let connector = Connector::new(!command.yes);
+                run::run(cli, &command.into(), connector)
+            }
         },
         Command::Resume(args) => resume::resume(cli, &args),
         Command::Rollback { run, step: Some(step), why, yes, .. } => {

@@ -4,7 +4,7 @@ use operations::options::RunOptions;
 use operations::plan::other_upgrades::first_stop;
 use operations::plan::review::PlanReview;
 use operations::plan::untrusted::refuse_own_commands;
-use operations::prepare::Connection;
+use operations::prepare::Connector;
 use operations::{Exit, Result};
 
 use super::upgrade::version;
@@ -19,9 +19,15 @@ use crate::style::{DIM, RESET, Style};
 use crate::terminal::questions;
 
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
-pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
+pub(crate) fn plan(
+    cli: &Cli,
+    args: &RunOptions,
+    form: &PlanForm,
+    is_untrusted: bool,
+    mut connector: Connector,
+) -> Result<Exit> {
     let console = cli.console;
-    let mut request = version::request(cli, args, None)?;
+    let mut request = version::request(cli, args, None, &mut connector)?;
     let open = open_run::choose(cli, &mut request, None)?;
     if let Some((saved, changes)) = &open {
         if console.style != Style::Json && !form.markdown && !form.diff && !form.downloads {
@@ -36,7 +42,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         open_run::keep_options(cli, saved, &mut request)?;
     }
     let continues = open.as_ref().map(|(saved, _)| saved.id());
-    version::require(cli, &mut request, "plan")?;
+    version::require(cli, &mut request, "plan", &mut connector)?;
     let args = &request.args;
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;
@@ -46,7 +52,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         let given = questions::parameters(console, &request)?;
         console.waiting("checking the cluster");
         let mut connection =
-            Connection::open(&cli.context, &request.environment, &request.args, true).await?;
+            connector.connect(&cli.context, &request.environment, &request.args).await?;
         if form.downloads {
             return Ok(downloads::print(console, connection.downloads(&request, &given).await?));
         }

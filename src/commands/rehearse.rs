@@ -11,6 +11,7 @@ use operations::plan::default_cluster;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::plan::verdict::{Reason, Verdict};
+use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
 use operations::rehearsal::{Build, Rehearsal, Rehearsals, choose, obstacle, side_by_side};
@@ -47,8 +48,9 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
 
     // The proposed commands name the exact version, so that a seed still repeats its run after the next patch release.
     let run = version::or_playbook(&cli, &on_copy)?.with_exact_version();
-    let mut request = version::request(&cli, &run, None)?;
-    version::require(&cli, &mut request, "rehearse")?;
+    let connector = &mut Connector::new(false);
+    let mut request = version::request(&cli, &run, None, connector)?;
+    version::require(&cli, &mut request, "rehearse", connector)?;
     Job { cli, args, run: request.args.clone(), cluster }.perform(request)
 }
 

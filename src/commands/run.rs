@@ -6,7 +6,7 @@ use engine::plan::Plan;
 use operations::options::RunOptions;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
-use operations::prepare::Connection;
+use operations::prepare::Connector;
 use operations::record::state::waits_for_a_person;
 use operations::run::key::RunKey;
 use operations::run::{launch, stay};
@@ -45,8 +45,8 @@ impl From<RunCommand> for NewRun {
 }
 
 /// Runs a playbook, or continues its run.
-pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
-    let mut request = version::request(cli, &command.args, command.key.as_deref())?;
+pub(super) fn run(cli: &Cli, command: &NewRun, mut connector: Connector) -> Result<Exit> {
+    let mut request = version::request(cli, &command.args, command.key.as_deref(), &mut connector)?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
     if command.key.is_none() && cli.context.global.journal.is_some() {
         return Err(Error::usage("`--journal` requires `--key`").hint("name the run, e.g. `--key dev-1`"));
@@ -71,8 +71,8 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
             {
                 open_run::keep_options(cli, saved, &mut request)?;
             }
-            version::require(cli, &mut request, "run")?;
-            begin(cli, command, &mut request, key.as_ref())?
+            version::require(cli, &mut request, "run", &mut connector)?;
+            begin(cli, command, &mut request, key.as_ref(), connector)?
         }
     };
     match &key {
@@ -82,7 +82,13 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
 }
 
 /// Makes a plan, and executes it.
-fn begin(cli: &Cli, command: &NewRun, request: &mut RunRequest, key: Option<&RunKey>) -> Result<Exit> {
+fn begin(
+    cli: &Cli,
+    command: &NewRun,
+    request: &mut RunRequest,
+    key: Option<&RunKey>,
+    mut connector: Connector,
+) -> Result<Exit> {
     let console = cli.console;
     // The run has not begun, so the proposed commands can use its key.
     let entered = Entered {
@@ -99,8 +105,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &mut RunRequest, key: Option<&Run
     request.environment.clone().block_on(async {
         let mut given = questions::parameters(console, request)?;
         console.waiting("checking the cluster");
-        let mut connection =
-            Connection::open(&cli.context, &request.environment, &request.args, !command.yes).await?;
+        let mut connection = connector.connect(&cli.context, &request.environment, &request.args).await?;
         let mut review = connection.review(request, &given).await?;
         let cli = &Cli { context: connection.context.clone(), console };
         if !shows_summary(console) {

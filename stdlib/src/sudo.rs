@@ -24,42 +24,56 @@ pub struct NodeWithoutRoot {
     pub failure: Failure,
 }
 
-/// Tries sudo on the nodes where a plan needs root, and returns those where it fails. Nodes that do
-/// not answer are not returned, because a resumed run may wait for them. `needs_root` says which verbs need root.
-pub async fn nodes_without_root(
-    ports: &Ports,
+/// Returns the nodes on which a plan needs root. `needs_root` says which verbs need it.
+pub fn nodes_for_root<'i>(
     plan: &Plan,
-    inventory: &Inventory,
+    inventory: &'i Inventory,
     needs_root: fn(&str) -> bool,
-) -> Vec<NodeWithoutRoot> {
+) -> Vec<&'i Node> {
     let mut wanted = nodes_of(plan.steps.iter().filter(|step| needs_root(&step.action)), inventory);
     // Before a step takes one server away, kup asks the others as root.
     let servers: Vec<&Node> = inventory.nodes.values().filter(|node| is_server(node)).collect();
     if !inventory.cluster.is_empty() && servers.len() > 1 && takes_server_away(plan, inventory) {
         wanted.extend(servers.iter().map(|node| node.name.as_str()));
     }
+    inventory.nodes.values().filter(|node| wanted.contains(node.name.as_str())).collect()
+}
+
+/// Tries sudo, and returns the nodes on which it fails. A node that does not answer is omitted, because a resumed run may wait for it.
+///
+/// A refusal can count as a failed login, and lock the account. So one node goes first, and each `attempt` begins with another one.
+pub async fn nodes_without_root(
+    ports: &Ports,
+    mut nodes: Vec<&Node>,
+    attempt: usize,
+) -> Vec<NodeWithoutRoot> {
     // kup did not log in to nodes without cgroup data: they belong to a provider, and ssh does not reach them.
-    let is_reached = |node: &&Node| !node.windows && !node.cgroup.is_empty();
-    let nodes =
-        inventory.nodes.values().filter(is_reached).filter(|node| wanted.contains(node.name.as_str()));
-    let tries = nodes.map(|node| async move {
-        let shell = ports.shells.on(&node.ssh);
-        // The checks also run `sh` as root. Every node has it, and sudoers files that only allow the required programs include it.
-        let command = Command::read(["sh", "-c", ":"]).as_root();
-        let failure = match tokio::time::timeout(TIMEOUT, shell.run(&command)).await {
-            Ok(Ok(output)) if output.ok() => return None,
-            Ok(Ok(output)) => {
-                let failure = failure::classify("sudo", &output);
-                Failure { message: failure.message.replace("`sudo`: ", ""), ..failure }
-            }
-            Ok(Err(ShellError::Unreachable { .. } | ShellError::Lost { .. })) => return None,
-            Ok(Err(error @ ShellError::Refused(_))) => failure::shell(&error),
-            Err(_) => Failure::last(format!("`sudo sh` did not finish within {}s", TIMEOUT.as_secs())),
-        };
-        let asks = failure::known(&failure.output).is_some_and(|known| known.name == "sudo-password");
-        Some(NodeWithoutRoot { node: node.name.clone(), asks, failure })
-    });
-    futures::future::join_all(tries).await.into_iter().flatten().collect()
+    nodes.retain(|node| !node.windows && !node.cgroup.is_empty());
+    let Some(at) = attempt.checked_rem(nodes.len()) else { return Vec::new() };
+
+    let mut closed = Vec::from_iter(try_sudo(ports, nodes.remove(at)).await);
+    if !closed.iter().any(|first| first.asks) {
+        let others = futures::future::join_all(nodes.iter().map(|node| try_sudo(ports, node))).await;
+        closed.extend(others.into_iter().flatten());
+    }
+    closed
+}
+
+async fn try_sudo(ports: &Ports, node: &Node) -> Option<NodeWithoutRoot> {
+    // The checks also run `sh` as root. Every node has it, and sudoers files that only allow the required programs include it.
+    let command = Command::read(["sh", "-c", ":"]).as_root();
+    let failure = match tokio::time::timeout(TIMEOUT, ports.shells.on(&node.ssh).run(&command)).await {
+        Ok(Ok(output)) if output.ok() => return None,
+        Ok(Ok(output)) => {
+            let failure = failure::classify("sudo", &output);
+            Failure { message: failure.message.replace("`sudo`: ", ""), ..failure }
+        }
+        Ok(Err(ShellError::Unreachable { .. } | ShellError::Lost { .. })) => return None,
+        Ok(Err(error @ ShellError::Refused(_))) => failure::shell(&error),
+        Err(_) => Failure::last(format!("`sudo sh` did not finish within {}s", TIMEOUT.as_secs())),
+    };
+    let asks = failure::known(&failure.output).is_some_and(|known| known.name == "sudo-password");
+    Some(NodeWithoutRoot { node: node.name.clone(), asks, failure })
 }
 
 /// Returns the nodes on which these steps run their commands.

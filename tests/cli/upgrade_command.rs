@@ -190,9 +190,50 @@ fn the_list_has_the_newest_patch_of_each_minor_with_its_verdict() {
 
 #[test]
 fn the_list_says_that_the_calendar_has_a_release_that_the_tables_lack() {
-    let ran = Kup::new().run("upgrade --sim 1+1@v1.37.3");
+    let table =
+        include_str!("../../stdlib/src/release/versions.toml").replace("\"2027-01-03", "\"2027-01-04");
+    let kup = Kup::new().with("t/versions.toml", table.replace("released = \"2026-12-16", "# "));
+    let ran = kup.env("KUP_TABLES", "t").run("upgrade --sim 1+1@v1.37.3");
 
     ran.exits(0).says("warning: v1.38 was planned for 2026-12-16, but kup's data tables do not list it");
+}
+
+#[test]
+fn a_release_that_kup_knows_only_as_a_candidate_is_offered_with_a_warning() {
+    let kup = Kup::new();
+    kup.run("upgrade --sim 1+1@v1.37.4").exits(0).prints("v1.38.0    1 minor   ready");
+    let ran = kup.run("upgrade v1.38 --sim 1+1@v1.37.4 --yes").exits(0);
+    ran.says("released on 2026-12-16")
+        .says("kup knows v1.38 only up to v1.38.0-rc.0, so its checks can miss problems");
+}
+
+#[test]
+fn an_intermediate_version_is_chosen_like_the_target_and_survives_new_settings() {
+    // A table that reaches into the future pins the patches.
+    let table = include_str!("../../stdlib/src/release/patches.toml")
+        .replace("known_until = \"20", "known_until = \"21");
+    let pinned: Vec<&str> = table.lines().filter(|line| !line.contains("\"v1.36.8\"")).collect();
+    let kup = Kup::new().with("t/patches.toml", pinned.join("\n")).env("KUP_TABLES", "t");
+    let kup = kup.with("ask.kup", "at hops { before { approve \"go on?\" } }\n");
+
+    let paused = kup.run("upgrade v1.37 --sim 1+1@v1.35.12 --with ask.kup --yes").exits(5);
+    assert!(paused.stdout.contains("v1.36.7") && !paused.stdout.contains("v1.36.8"), "{}", paused.stdout);
+    kup.run("resume --yes --set drain_timeout=20m").exits(5);
+    let done = kup.run("approve --yes").exits(0);
+    assert!(done.stdout.contains("v1.36.7") && !done.stdout.contains("v1.36.8"), "{}", done.stdout);
+}
+
+#[test]
+fn a_repository_that_does_not_answer_is_an_error_when_kup_chooses() {
+    let kup = Kup::new();
+    for fault in ["F61@w1", "F04@w1"] {
+        let sim = format!("--sim 1+1@v1.36.3 --fault {fault}");
+        kup.run(&format!("plan v1.36 {sim}")).exits(4).says("cannot choose a v1.36 patch: w1: cannot read ");
+        kup.run(&format!("upgrade {sim}")).exits(0).prints("not checked").prints("w1: cannot read ");
+    }
+    // This mirror answers, and has no newer minor version.
+    kup.run("plan v1.36 --sim 1+1@v1.36.3 --fault F03@w1").exits(0);
+    kup.run("plan v1.37 --sim 1+1@v1.36.3 --fault F03@w1").exits(4).says("blocked: check packages");
 }
 
 #[test]

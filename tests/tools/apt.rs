@@ -13,7 +13,7 @@ use runtime::action::{Check, Context};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
 use super::signer::Signer;
-use super::{begin, context};
+use super::{begin, context, patches};
 use crate::support::tool;
 use crate::support::web::Web;
 
@@ -118,6 +118,15 @@ impl System {
         format!("deb [trusted=yes] copy:{}/ /\n", self.file(folder).display())
     }
 
+    /// Adds all Kubernetes packages of some patches to a repository.
+    fn offers_kubernetes(&self, folder: &str, patches: &[&str]) -> String {
+        let versions: Vec<String> = patches.iter().map(|patch| format!("{patch}-1.1")).collect();
+        let all = versions
+            .iter()
+            .flat_map(|version| ["kubeadm", "kubelet", "kubectl"].map(|name| (name, version.as_str())));
+        self.offers(folder, &Vec::from_iter(all))
+    }
+
     /// Lets dpkg install into the directory, and installs packages.
     async fn installs(&self, packages: &[&str]) {
         let root = self.file("/");
@@ -157,7 +166,12 @@ impl System {
             "step",
             &args,
         );
-        let node = Node { name: "a1".into(), packages: Some(PackageManager::Apt), ..Node::default() };
+        let node = Node {
+            name: "a1".into(),
+            arch: "amd64".into(),
+            packages: Some(PackageManager::Apt),
+            ..Node::default()
+        };
         cx.inventory =
             Arc::new(Inventory { nodes: [("a1".to_string(), node.clone())].into(), ..Inventory::default() });
         cx.node = Some(Arc::new(node));
@@ -198,6 +212,7 @@ impl Shell for System {
                 let stdout = fs::read_to_string(self.file(NOT_KEPT)).unwrap_or_default();
                 return Ok(Output { stdout, ..Output::default() });
             }
+            "sh" if args.get(2).is_some_and(|script| script == "kup-fresh-index") => {}
             // There is no running system.
             "systemctl" if args.iter().any(|arg| arg.starts_with("kup-test-")) => {
                 return Ok(Output { stdout: "LoadState=not-found\n".into(), ..Output::default() });
@@ -519,4 +534,72 @@ fn the_undo_of_a_removal_restores_the_hold() {
         assert_eq!(system.version_of("agent").await, "1.0");
         assert_eq!(system.run(&Command::read(["apt-mark", "showhold"])).await.unwrap().stdout, "agent\n");
     });
+}
+
+#[test]
+fn apt_offers_only_patches_of_its_architecture_that_no_pin_forbids() {
+    let Some(system) = System::new() else { return };
+    let folder = "/core:/stable:/v1.34/deb";
+    system.put(LIST, system.offers_kubernetes(folder, &["1.34.1", "1.34.2", "1.34.10", "1.34.11"]), 0o644);
+    let index = fs::read_to_string(system.file(&format!("{folder}/Packages"))).unwrap();
+    let index = index.replace("1.34.11-1.1\nArchitecture: all", "1.34.11-1.1\nArchitecture: arm64");
+    system.put(&format!("{folder}/Packages"), index, 0o644);
+
+    sim::runtime().block_on(async {
+        let cx = system.step("keep");
+        assert_eq!(patches(&cx, "v1.34").await, "v1.34.1 v1.34.2 v1.34.10");
+
+        let hold = "Package: kube*\nPin: version 1.33.4-*\nPin-Priority: 1001\n\nPackage: kube*\nPin: version *\nPin-Priority: -1\n";
+        system.put("/etc/apt/preferences", hold, 0o644);
+        system.put("/etc/apt/preferences.d/bad", "Package: kubectl kubelet\nPin: version 1.34.2-*\nPin-Priority: -1\n", 0o644);
+        assert_eq!(patches(&cx, "v1.34").await, "v1.34.1 v1.34.10");
+        let failure = begin(&cx, "check packages").await.unwrap_err();
+        assert!(failure.message.contains("v1.34.2 is excluded by a pin in /etc/apt/preferences.d/bad"), "{failure:?}");
+    });
+}
+
+#[test]
+fn a_mirror_with_only_a_compressed_index_is_read() {
+    for compressor in ["gzip", "xz"] {
+        let Some(system) = System::new().filter(|_| tool::has(&[compressor])) else { return };
+        system.put(LIST, system.offers_kubernetes("/core:/stable:/v1.33/deb", &["1.33.4"]), 0o644);
+        system.offers_kubernetes("/core:/stable:/v1.34/deb", &["1.34.2"]);
+        let index = system.file("/core:/stable:/v1.34/deb/Packages");
+        assert!(std::process::Command::new(compressor).arg(index).status().unwrap().success());
+
+        sim::runtime().block_on(async {
+            let cx = system.step("keep");
+            assert_eq!(patches(&cx, "v1.34").await, "v1.34.2");
+            begin(&cx, "check packages").await.unwrap();
+            assert!(patches(&cx, "v1.35").await.starts_with("unknown: a1: cannot read "));
+        });
+    }
+}
+
+#[test]
+fn old_package_lists_hide_neither_a_new_patch_nor_a_repository_that_is_down() {
+    for folder in ["/core:/stable:/v1.34/deb", "/company"] {
+        let Some(system) = System::new() else { return };
+        let source = system.offers_kubernetes(folder, &["1.34.1"]);
+        system.put(LIST, &source, 0o644);
+
+        sim::runtime().block_on(async {
+            assert_eq!(system.run(&Command::change(["apt-get", "update"])).await.unwrap().code, 0);
+            let mut cx = system.step("keep");
+            Arc::make_mut(&mut cx.inventory).nodes[0].kubelet = "v1.34.1".parse().ok();
+            system.put("/etc/apt/sources.list.d/vendor.list", "deb [trusted=yes] copy:/gone/ /\n", 0o644);
+            assert_eq!(patches(&cx, "v1.34").await, "v1.34.1");
+
+            system.offers_kubernetes(folder, &["1.34.2"]);
+            assert_eq!(patches(&cx, "v1.34").await, "v1.34.1 v1.34.2");
+            begin(&cx, "check packages").await.unwrap();
+
+            fs::remove_dir_all(system.file(folder)).unwrap();
+            let down = patches(&cx, "v1.34").await;
+            assert!(
+                down.starts_with("unreadable: a1: cannot read ") && down.contains("File not found"),
+                "{down}"
+            );
+        });
+    }
 }

@@ -453,7 +453,7 @@ fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
 #[test]
 fn the_next_repository_is_read_with_the_login_and_the_signature_check_of_the_node() {
     let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
-    system.offers("repo", &[("kubelet", "1.34.2")]);
+    system.offers("repo", &[("kubeadm", "1.34.2"), ("kubelet", "1.34.2")]);
     let root = system.path("root");
     system.does("rpm", &["--root", &root, "-i", &system.path("repo/noarch/kubelet-1.34.2-1.noarch.rpm")]);
     fs::write(system.path("old.asc"), &signer.expired).unwrap();
@@ -560,4 +560,28 @@ fn one_old_package_that_dnf_cannot_download_stops_the_installation() {
     system.offers("repo", &[("kubelet", "1.33.4")]);
     sim::runtime().block_on(system.change("install", &args)).unwrap();
     assert_eq!(system.installed(), ["kubectl 1.34.4", "kubelet 1.34.4"]);
+}
+
+#[test]
+fn dnf_does_not_offer_a_version_that_versionlock_excludes() {
+    let Some(system) = System::new().filter(System::has_versionlock) else { return };
+    for version in ["1.34.1", "1.34.2", "1.34.3"] {
+        system.offers_kubernetes(version);
+    }
+    let folder = system.path("core:/stable:/v1.34/rpm");
+    fs::write(system.path("repos/k.repo"), format!("[kubernetes]\nbaseurl=file://{folder}/\ngpgcheck=0\n"))
+        .unwrap();
+    for line in [
+        "-y install kubeadm-1.34.1 kubelet-1.34.1",
+        "versionlock add kubeadm",
+        "versionlock exclude kubelet-1.34.3",
+    ] {
+        assert_eq!(system.dnf(&line.split(' ').collect::<Vec<_>>()).code, 0, "{line}");
+    }
+
+    sim::runtime().block_on(async {
+        assert_eq!(super::patches(&system.step("step", &[]), "v1.34").await, "v1.34.1 v1.34.2");
+        let banned = system.change("check packages", &[version("v1.34.3")]).await.unwrap_err();
+        assert!(banned.contains("kubelet v1.34.3 is excluded by `dnf versionlock`"), "{banned}");
+    });
 }

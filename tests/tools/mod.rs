@@ -139,3 +139,15 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         node_tests: None,
     }
 }
+
+/// Returns the patches of a minor version that the nodes of a step can install, or why there are none.
+async fn patches(cx: &Context, minor: &str) -> String {
+    use stdlib::packages::installable::{CommonPatches, common_patches};
+
+    let minor = minor.parse().unwrap();
+    match common_patches(&cx.ports, &cx.inventory, &[minor], None).await.remove(&minor).unwrap() {
+        CommonPatches::Found(all) => all.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+        CommonPatches::Unknown(why) => format!("unknown: {why}"),
+        CommonPatches::Unreadable(why) => format!("unreadable: {why}"),
+    }
+}

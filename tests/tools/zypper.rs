@@ -13,9 +13,9 @@ use engine::problem::Failure;
 use runtime::action::{Check, Context};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
-use super::context;
 use super::dnf::{build_rpms, minor, packages, version};
 use super::signer::Signer;
+use super::{context, patches};
 use crate::support::tool;
 
 const REPOSITORY: &str = "/etc/zypp/repos.d/kubernetes.repo";
@@ -292,5 +292,24 @@ fn an_expired_key_of_zypper_is_reported_and_replaced() {
         system.change("package repository", &fetch).await.unwrap();
         let after = check().await;
         assert!(after.starts_with("Ok") && !after.contains("signing key"), "{after}");
+    });
+}
+
+#[test]
+fn zypper_does_not_offer_a_version_that_is_locked() {
+    let Some(system) = System::new() else { return };
+    for version in ["1.33.4", "1.34.1", "1.34.2", "1.34.10"] {
+        system.offers_kubernetes(version);
+    }
+    system.uses("kubernetes", "core:/stable:/v1.33/rpm", "gpgcheck=0");
+    system.types("zypper -n install kubeadm kubelet kubectl");
+    system.types("zypper -n addlock kubeadm kubelet=1.34.1 kubectl=1.34.10-1");
+
+    sim::runtime().block_on(async {
+        assert_eq!(patches(&system.step("step", &[]), "v1.34").await, "v1.34.2");
+        system.change("check packages", &[version("v1.34.2")]).await.unwrap();
+        let locked = system.change("check packages", &[version("v1.34.1")]).await.unwrap_err();
+        assert!(locked.message.contains("kubelet v1.34.1 is excluded by a zypper lock"), "{locked:?}");
+        assert!(patches(&system.step("step", &[]), "v1.35").await.starts_with("unknown: "));
     });
 }

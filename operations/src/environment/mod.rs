@@ -267,9 +267,8 @@ impl Environment {
         follow_addresses(cx, &ports, saved).await;
         must_be_same_machines(&ports, saved, undoes).await?;
         must_reach_nodes(&ports, saved, undoes, required).await?;
-        let plan = &saved.stored.plan;
-        let inventory = &saved.stored.inventory;
-        match stdlib::sudo::nodes_without_root(&ports, plan, inventory, needs_root).await {
+        let nodes = stdlib::sudo::nodes_for_root(&saved.stored.plan, &saved.stored.inventory, needs_root);
+        match sudo::nodes_without_root(&ports, nodes).await {
             closed if closed.is_empty() => Ok(ports),
             _ if sudo::asks_again(cx) => Box::pin(self.reconnect(cx, saved, inputs, required)).await,
             closed => Err(sudo::error(cx, closed)),

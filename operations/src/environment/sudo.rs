@@ -4,7 +4,9 @@
 use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Secret;
+use engine::inventory::Node;
 use indexmap::IndexMap;
+use runtime::port::Ports;
 use runtime::real::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
 use stdlib::sudo::NodeWithoutRoot;
@@ -48,6 +50,12 @@ pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result
         TYPED.lock().unwrap_or_else(PoisonError::into_inner).push(passwords.clone());
     }
     Ok(passwords)
+}
+
+/// Tries sudo on some nodes, and returns those on which it fails.
+pub(crate) async fn nodes_without_root(ports: &Ports, nodes: Vec<&Node>) -> Vec<NodeWithoutRoot> {
+    let attempt = TYPED.lock().unwrap_or_else(PoisonError::into_inner).len();
+    stdlib::sudo::nodes_without_root(ports, nodes, attempt).await
 }
 
 /// Returns whether kup should connect and ask again, because the typed password was wrong. It also reports this.

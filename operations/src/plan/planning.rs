@@ -27,13 +27,13 @@ use stdlib::inventory::{InventoryError, UnreachableNode};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::Result;
-use crate::environment::secrets;
+use crate::environment::{secrets, sudo};
 use crate::library::access::needs_root;
 use crate::plan::checks::{bypassed_steps, gone, in_place, only, symptoms, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Reason;
-use crate::plan::{accept, applications};
+use crate::plan::{accept, applications, intermediate_versions};
 
 /// The request for a plan.
 pub struct PlanRequest<'a> {
@@ -158,19 +158,24 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     stdlib::inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
         .map_err(Refusal::Inventory)?;
 
+    if needs_sudo {
+        let nodes = stdlib::sudo::nodes_for_root(&plan, &inventory, needs_root);
+        let without_root = sudo::nodes_without_root(ports, nodes).await;
+        if !without_root.is_empty() {
+            return Err(Refusal::Sudo(without_root));
+        }
+    }
+    inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await;
+    if !inventory.stops.is_empty() {
+        plan = expand(program, given, &inventory)?;
+    }
+
     // Add what a later process needs to continue the run.
     plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
     applications::complete(&mut plan, program, &playbook_dir)
         .map_err(|error| Refusal::Params(vec![error]))?;
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
-
-    if needs_sudo {
-        let without_root = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
-        if !without_root.is_empty() {
-            return Err(Refusal::Sudo(without_root));
-        }
-    }
 
     // Ask each step whether it has work, and judge the result.
     view.read(plan.steps.iter().any(|step| step.drains() || step.upgraded_group().is_some())).await;

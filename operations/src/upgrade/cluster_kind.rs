@@ -6,6 +6,7 @@ use dsl::value::{Minor, Version};
 use engine::inventory::{Inventory, Node};
 use runtime::real::{self, ConnectError};
 use stdlib::inventory::must_not_run_talos;
+use stdlib::packages::installable::CommonPatches;
 
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
@@ -41,8 +42,8 @@ pub struct KnownCluster {
     pub version: Version,
     /// The nodes, except those of `--without`.
     pub inventory: Inventory,
-    /// For each minor version that the nodes were asked about: the patches that all can install, or why they are unknown.
-    pub(super) offered: BTreeMap<Minor, Result<BTreeSet<Version>, String>>,
+    /// The answers for each minor version that the nodes were asked about.
+    pub(super) offered: BTreeMap<Minor, CommonPatches>,
 }
 
 impl KnownCluster {

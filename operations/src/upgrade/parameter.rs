@@ -13,7 +13,8 @@ use super::target::{Target, of_earlier_runs, reachable_minors};
 use crate::options::{RunOptions, sets};
 use crate::plan::params::{Given, values_file};
 use crate::plan::request::RunRequest;
-use crate::{Context, Error, Result};
+use crate::prepare::Connector;
+use crate::{Context, Error, Exit, Result};
 
 /// Returns the parameter, if it is a Kubernetes version. A playbook whose verbs take no version may upgrade any other software.
 pub fn of(program: &Program) -> Option<&Param> {
@@ -57,6 +58,7 @@ pub fn resolve(
     request: &mut RunRequest,
     key: Option<&str>,
     minor: Minor,
+    connector: &mut Connector,
 ) -> Result<Option<Target>> {
     let wanted = Release::Minor(minor);
     let any_upgrade = RunOptions { file: None, ..request.args.clone() };
@@ -79,7 +81,7 @@ pub fn resolve(
         return Ok(None);
     }
 
-    cluster.ask_nodes(cx, &request.args, &[minor]);
+    cluster.ask_nodes(cx, &request.args, connector, &[minor])?;
     let target = Target::choose(&cluster, &wanted)?;
     request.set(TARGET, &target.version, Origin::Set);
     Ok(Some(target))
@@ -91,15 +93,19 @@ pub fn answer(request: &mut RunRequest, target: &Target) {
 }
 
 /// Returns the versions to offer for a playbook, the oldest first. Most playbooks reach only the next minor version.
-pub fn choices(cluster: &KnownCluster, args: &RunOptions) -> Vec<String> {
+pub fn choices(cluster: &KnownCluster, args: &RunOptions) -> Result<Vec<String>> {
     let name = args.file.as_deref().and_then(Path::file_stem).and_then(|name| name.to_str());
     let mut versions = Vec::new();
     for minor in reachable_minors(cluster) {
-        let Ok(target) = Target::choose(cluster, &Release::Minor(minor)) else { continue };
+        let target = match Target::choose(cluster, &Release::Minor(minor)) {
+            Ok(target) => target,
+            Err(error) if error.exit == Exit::Blocked => return Err(error),
+            Err(_) => continue,
+        };
         let is_near = minor.minor <= cluster.version.minor + 1 && name != Some("kubeadm-patch");
         if is_near || name == Some(target.playbook.name) {
             versions.push(target.version);
         }
     }
-    versions
+    Ok(versions)
 }

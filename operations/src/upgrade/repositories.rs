@@ -1,21 +1,23 @@
 //! Asks the nodes of a kubeadm cluster which patches they can install. A mirror can lag behind kup's table, and the table ages.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use dsl::program::ExprKind;
 use dsl::value::{Minor, Value};
 use runtime::readonly::read_only;
-use stdlib::preflight::check_packages::common_patches;
+use stdlib::packages::installable::{CommonPatches, common_patches};
 
 use super::cluster_kind::{ClusterKind, KnownCluster};
-use crate::environment::Environment;
-use crate::options::{GlobalOptions, RunOptions};
+use crate::environment::{Environment, sudo};
+use crate::options::RunOptions;
 use crate::plan::params;
 use crate::playbook::compile;
+use crate::prepare::{Connection, Connector};
 use crate::{Context, Error, Exit, Listener, Notice, Result};
 
-/// The plan connects again, and reports the same notices.
+/// The plan starts its own simulation, and reports the same notices.
 struct Quiet;
 
 impl Listener for Quiet {
@@ -24,46 +26,76 @@ impl Listener for Quiet {
 
 impl KnownCluster {
     /// Asks about each minor version that the cluster may reach. Beyond kup's table, only the next one is within reach.
-    pub fn ask_about_all_minors(&mut self, cx: &Context, args: &RunOptions) {
+    pub fn ask_about_all_minors(
+        &mut self,
+        cx: &Context,
+        args: &RunOptions,
+        connector: &mut Connector,
+    ) -> Result<()> {
         let now = self.version.minor();
         let known = self.inventory.releases.releases.last().map_or(0, |release| release.minor);
         let minors = (now.minor..=known.max(now.minor) + 1).map(|minor| Minor { minor, ..now });
-        self.ask_nodes(cx, args, &Vec::from_iter(minors));
+        self.ask_nodes(cx, args, connector, &Vec::from_iter(minors))
     }
 
-    /// Notes the patches of some minor versions. A failure only leaves the choice to the table, because the plan reports its cause.
-    pub(super) fn ask_nodes(&mut self, cx: &Context, args: &RunOptions, minors: &[Minor]) {
+    /// Records the patches of some minor versions.
+    pub(super) fn ask_nodes(
+        &mut self,
+        cx: &Context,
+        args: &RunOptions,
+        connector: &mut Connector,
+        minors: &[Minor],
+    ) -> Result<()> {
         if self.kind != ClusterKind::Kubeadm {
-            return;
+            return Ok(());
         }
-        if let Err(error) = self.try_to_ask(cx, args, minors) {
-            tracing::debug!("the nodes were not asked for their patches: {}", error.message);
-            self.offered
-                .extend(minors.iter().map(|minor| (*minor, Err("kup could not ask the nodes".to_string()))));
+        let cx = &if args.sim.is_some() {
+            Context { listener: Arc::new(Quiet), ..cx.clone() }
+        } else {
+            cx.clone()
+        };
+        let environment = Environment::new(cx, args)?;
+
+        let answers = environment.block_on(async {
+            let mut connection = connector.connect(cx, &environment, args).await?;
+            let answers = ask(&mut connection, &environment, args, minors).await?;
+            connector.keep(connection, &environment);
+            Ok(answers)
+        })?;
+        let not_asked =
+            |minor: &Minor| (*minor, CommonPatches::Unknown("kup could not ask the nodes".to_string()));
+        self.offered = answers.unwrap_or_else(|| minors.iter().map(not_asked).collect());
+        Ok(())
+    }
+}
+
+/// Returns `None` if kup cannot log in or become root. The plan reports the cause, if its playbook needs the nodes.
+async fn ask(
+    connection: &mut Connection,
+    environment: &Environment,
+    args: &RunOptions,
+    minors: &[Minor],
+) -> Result<Option<BTreeMap<Minor, CommonPatches>>> {
+    let ports = read_only(connection.ports.clone());
+    let read = async {
+        let hosts = environment.hosts_of_run(&ports, args).await?;
+        stdlib::inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
+    };
+    let (Ok(mirror), Ok((inventory, _))) = (mirror(args), read.await) else { return Ok(None) };
+
+    while environment.is_real() {
+        let nodes = inventory.nodes.values().filter(|node| !node.outside_cluster).collect();
+        let closed = sudo::nodes_without_root(&connection.ports, nodes).await;
+        if closed.is_empty() {
+            break;
+        }
+        if !connection.prompt(environment, &closed).await? {
+            return Ok(None);
         }
     }
-
-    fn try_to_ask(&mut self, cx: &Context, args: &RunOptions, minors: &[Minor]) -> Result<()> {
-        // Only the plan prompts for a password. A package index can usually be read without one.
-        let global = GlobalOptions { ask_sudo_password: false, ..cx.global.clone() };
-        let cx = Context { listener: Arc::new(Quiet), ..cx.with_options(global) };
-        let mirror = mirror(args)?;
-        let environment = Environment::new(&cx, args)?;
-
-        environment.block_on(async {
-            let ports = read_only(environment.connect(&cx).await?);
-            let read = async {
-                let hosts = environment.hosts_of_run(&ports, args).await?;
-                stdlib::inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
-            };
-            let (inventory, _) = read.await.map_err(|error| Error::of(Exit::Environment, error.hinted()))?;
-            for minor in minors {
-                self.offered
-                    .insert(*minor, common_patches(&ports, &inventory, *minor, mirror.as_deref()).await);
-            }
-            Ok(())
-        })
-    }
+    Ok(Some(
+        common_patches(&read_only(connection.ports.clone()), &inventory, minors, mirror.as_deref()).await,
+    ))
 }
 
 /// Returns the setting `mirror`, from an option, a values file, the environment or a `set` line.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
 use dsl::written::Release;
+use stdlib::packages::installable::CommonPatches;
 use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
 
 use crate::library::shipped::{self, Shipped};
@@ -12,6 +13,7 @@ use crate::options::stored::load_run_options;
 use crate::options::{RunOptions, Upgrade};
 use crate::plan::params::today;
 use crate::playbook::compile;
+use crate::prepare::Connector;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
@@ -28,15 +30,6 @@ pub struct Target {
     pub reasons: Vec<String>,
     /// Why the version may lack fixes.
     pub warning: Option<String>,
-}
-
-/// What decides the patch of a minor version.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum PatchSource {
-    /// The package repositories of the nodes. kup's table serves if they do not answer.
-    Nodes,
-    /// Only kup's table, for a command that logs in to no node.
-    Table,
 }
 
 /// Fails if a kubeadm cluster is too old to reach the first release in kup's tables.
@@ -73,10 +66,7 @@ impl Target {
                 ));
             }
             (Release::Minor(minor), _) => {
-                let good = newest_good(cluster, *minor).map_err(|why| {
-                    Error::usage(why)
-                        .hint("specify the patch version too; `kup upgrade` lists the available versions")
-                })?;
+                let good = newest_good(cluster, *minor)?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
                 let (version, reason) = match running.filter(|running| *running > good.version) {
@@ -99,12 +89,13 @@ impl Target {
         Ok(Target { reasons, warning, ..Target::new(playbook(cluster, &version), version.to_string()) })
     }
 
-    /// Returns the target of a command that names no playbook. A run that the command continues keeps its own.
+    /// Returns the target of a command that names no playbook. A run that the command continues keeps its own. Without a
+    /// `connector`, kup logs in to no node, and its table decides the patch.
     pub fn resolve(
         cx: &Context,
         upgrade: &Upgrade,
         key: Option<&str>,
-        source: PatchSource,
+        connector: Option<&mut Connector>,
     ) -> Result<Target> {
         let Upgrade { release, options, .. } = upgrade;
         for (file, version) in of_earlier_runs(cx, options, key, release)? {
@@ -114,8 +105,8 @@ impl Target {
         }
 
         let mut cluster = read_cluster(cx, options)?;
-        if let (Release::Minor(minor), PatchSource::Nodes) = (release, source) {
-            cluster.ask_nodes(cx, options, &[*minor]);
+        if let (Release::Minor(minor), Some(connector)) = (release, connector) {
+            cluster.ask_nodes(cx, options, connector, &[*minor])?;
         }
         Target::choose(&cluster, release)
     }
@@ -141,17 +132,27 @@ impl Target {
 }
 
 /// Returns the newest good patch of a minor version, by the nodes' repositories if they are known.
-fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice, String> {
+fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
     let patches = Patches::known();
     let by_table = patches.newest_good(minor, DEFAULT_AGE, today());
-    match (cluster.offered.get(&minor), by_table) {
-        (Some(Ok(offered)), _) => patches.newest_offered(minor, offered, DEFAULT_AGE, today()),
-        (Some(Err(cause)), Ok(choice)) => {
-            Ok(Choice { reason: format!("{}, according to kup's table; {cause}", choice.reason), ..choice })
+    let choice = match cluster.offered.get(&minor) {
+        Some(CommonPatches::Found(offered)) => patches.newest_offered(minor, offered, DEFAULT_AGE, today()),
+        Some(CommonPatches::Unknown(cause)) => match by_table {
+            Ok(choice) => Ok(Choice {
+                reason: format!("{}, according to kup's table; {cause}", choice.reason),
+                ..choice
+            }),
+            Err(why) => Err(format!("{why}; {cause}")),
+        },
+        Some(CommonPatches::Unreadable(cause)) => {
+            return Err(Error::new(Exit::Blocked, format!("cannot choose a {minor} patch: {cause}"))
+                .hint("fix the node's access to its package repository, or set `mirror` to another one"));
         }
-        (Some(Err(cause)), Err(why)) => Err(format!("{why}; {cause}")),
-        (None, by_table) => by_table,
-    }
+        None => by_table,
+    };
+    choice.map_err(|why| {
+        Error::usage(why).hint("specify the patch version too; `kup upgrade` lists the available versions")
+    })
 }
 
 /// Returns the playbook and the target of each run that a command may continue. The cluster and the newest patch have changed
@@ -195,7 +196,11 @@ pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
     let first = if cluster.kind == ClusterKind::Eks { now + 1 } else { now };
     let last = if cluster.kind == ClusterKind::Kubeadm { u32::MAX } else { now + 1 };
     let known = cluster.inventory.releases.releases.iter().map(|release| release.minor());
-    let offered = cluster.offered.iter().filter(|(_, patches)| patches.is_ok()).map(|(minor, _)| *minor);
+    let offered = cluster
+        .offered
+        .iter()
+        .filter(|(_, one)| matches!(one, CommonPatches::Found(_)))
+        .map(|(minor, _)| *minor);
     BTreeSet::from_iter(known.chain(offered))
         .into_iter()
         .filter(move |minor| (first..=last).contains(&minor.minor))

@@ -25,6 +25,7 @@ pub struct Release {
 struct Row {
     minor: String,
     candidate: Option<String>,
+    released: Option<String>,
     newest: u16,
     etcd: String,
     etcd_late: Option<LateEtcd>,
@@ -104,12 +105,12 @@ impl Release {
 
     /// Returns the releases of a minor version, the newest first. Returns none for an unknown minor version.
     pub fn all_of(minor: u16) -> Vec<Release> {
-        let patches =
-            row(minor).filter(|row| row.candidate.is_none()).into_iter().flat_map(|row| 0..=row.newest);
+        let is_out = |row: &&Row| row.candidate.is_none() || row.released.is_some();
+        let patches = row(minor).filter(is_out).into_iter().flat_map(|row| 0..=row.newest);
         patches.rev().map(|patch| Release::new(minor, patch)).collect()
     }
 
-    /// Returns the release candidate of a minor version that has no release yet.
+    /// Returns the release candidate of a minor version, if the table names one.
     pub(crate) fn candidate_of(minor: u16) -> Option<Release> {
         Release::parse(row(minor)?.candidate.as_ref()?)
     }

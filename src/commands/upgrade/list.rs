@@ -10,7 +10,7 @@ use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::Reason;
-use operations::prepare::Connection;
+use operations::prepare::{Connection, Connector};
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
 use operations::upgrade::target::{Target, must_be_supported, reachable_minors};
@@ -61,7 +61,8 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     let args = &typed.options();
     let mut cluster = read_cluster(&cli.context, args)?;
     must_be_supported(&cluster)?;
-    cluster.ask_about_all_minors(&cli.context, args);
+    let mut connector = Connector::new(true);
+    cluster.ask_about_all_minors(&cli.context, args, &mut connector)?;
     let cluster = &cluster;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
@@ -89,7 +90,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
 
     let mut printed = 0;
     let checked = environment.block_on(async {
-        let mut connection = Connection::open(&cli.context, &environment, args, true).await?;
+        let mut connection = connector.connect(&cli.context, &environment, args).await?;
         for row in &mut rows {
             console.waiting(&format!("  checking {}", row.version));
             row.check(&environment, &mut connection).await?;

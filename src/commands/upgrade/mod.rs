@@ -9,7 +9,7 @@ use std::path::Path;
 use dsl::program::TARGET;
 use operations::options::Upgrade;
 use operations::playbook::compile;
-use operations::upgrade::target::PatchSource;
+use operations::prepare::Connector;
 use operations::{Error, Exit, Result, shell_word};
 
 use super::run::NewRun;
@@ -47,18 +47,20 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
 
 /// Shows the plan for a version.
 pub(super) fn plan(cli: &Cli, upgrade: &Upgrade, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
-    let options = version::resolve(cli, upgrade, None, PatchSource::Nodes)?;
+    let mut connector = Connector::new(true);
+    let options = version::resolve(cli, upgrade, None, Some(&mut connector))?;
     same_as(cli, &(options.as_playbook().command("plan", &cli.context.global) + &form.words()));
-    super::plan::plan(cli, &options, form, is_untrusted)
+    super::plan::plan(cli, &options, form, is_untrusted, connector)
 }
 
 /// Upgrades the cluster to a version.
 pub(super) fn run(cli: &Cli, upgrade: &Upgrade, command: RunCommand) -> Result<Exit> {
-    let args = version::resolve(cli, upgrade, command.key.as_deref(), PatchSource::Nodes)?;
+    let mut connector = Connector::new(!command.yes);
+    let args = version::resolve(cli, upgrade, command.key.as_deref(), Some(&mut connector))?;
     let command = NewRun { args, ..NewRun::from(command) };
     same_as(cli, &run_line(cli, &command));
     cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;
-    super::run::run(cli, &command)
+    super::run::run(cli, &command, connector)
 }
 
 /// Prints the equivalent command that names the playbook.

@@ -11,10 +11,11 @@ use operations::options::{Job, RunOptions, Upgrade};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::playbook::compile;
+use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::KnownCluster;
 use operations::upgrade::parameter;
-use operations::upgrade::target::{PatchSource, Target};
+use operations::upgrade::target::Target;
 use operations::{Error, Result, one_line};
 use stdlib::release::support_ended;
 
@@ -25,7 +26,7 @@ use crate::style::{BOLD, RESET};
 /// Returns the options for a version, or for a playbook. It logs in to no node.
 pub(crate) fn or_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
     match args.job()? {
-        Job::Upgrade(upgrade) => resolve(cli, &upgrade, None, PatchSource::Table),
+        Job::Upgrade(upgrade) => resolve(cli, &upgrade, None, None),
         Job::Playbook(options) if options.file.is_some() => Ok(options),
         Job::Playbook(_) => Err(Error::usage("no version or playbook was given")
             .hint("add one, such as `v1.37` or `std/os-patch`")),
@@ -37,20 +38,25 @@ pub(super) fn resolve(
     cli: &Cli,
     upgrade: &Upgrade,
     key: Option<&str>,
-    source: PatchSource,
+    connector: Option<&mut Connector>,
 ) -> Result<RunOptions> {
     compile::open_project(Path::new("."))?;
-    let target = Target::resolve(&cli.context, upgrade, key, source)?;
+    let target = Target::resolve(&cli.context, upgrade, key, connector)?;
     let options = target.options(upgrade)?;
     explain(cli, &target, upgrade.release.minor());
     Ok(options)
 }
 
 /// Reads a request, and replaces a minor version in its `target` with the exact release.
-pub(crate) fn request(cli: &Cli, args: &RunOptions, key: Option<&str>) -> Result<RunRequest> {
+pub(crate) fn request(
+    cli: &Cli,
+    args: &RunOptions,
+    key: Option<&str>,
+    connector: &mut Connector,
+) -> Result<RunRequest> {
     let mut request = RunRequest::read(&cli.context, args)?;
     if let Some(minor) = parameter::given_minor(&request.program, &request.given()?)
-        && let Some(target) = parameter::resolve(&cli.context, &mut request, key, minor)?
+        && let Some(target) = parameter::resolve(&cli.context, &mut request, key, minor, connector)?
     {
         explain(cli, &target, minor);
     }
@@ -59,7 +65,12 @@ pub(crate) fn request(cli: &Cli, args: &RunOptions, key: Option<&str>) -> Result
 
 /// Lists the available versions if `target` is missing or invalid. On a terminal, prompts for a missing one. `verb` is the command
 /// for the hint.
-pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result<()> {
+pub(crate) fn require(
+    cli: &Cli,
+    request: &mut RunRequest,
+    verb: &str,
+    connector: &mut Connector,
+) -> Result<()> {
     let given = request.given()?;
     let Some(param) = parameter::of(&request.program) else { return Ok(()) };
     let message = match given.get(TARGET) {
@@ -85,10 +96,10 @@ pub(crate) fn require(cli: &Cli, request: &mut RunRequest, verb: &str) -> Result
         }
     }
     let Ok(mut cluster) = KnownCluster::read(&cli.context, &request.args) else { return Ok(()) };
-    cluster.ask_about_all_minors(&cli.context, &request.args);
+    cluster.ask_about_all_minors(&cli.context, &request.args, connector)?;
 
     let current = format!("{}: {}", cluster.name, ClusterSummary::of(&cluster.inventory));
-    let choices = parameter::choices(&cluster, &request.args);
+    let choices = parameter::choices(&cluster, &request.args)?;
     let available = if choices.is_empty() {
         "kup knows no newer version for this playbook".to_string()
     } else {

@@ -87,6 +87,8 @@ pub(crate) struct Upgrade<'a> {
     pub(crate) pinned: Option<&'a str>,
     /// The version at which the run ends, if more upgrades follow.
     pub(crate) last: Option<&'a Version>,
+    /// The intermediate versions that differ from kup's table.
+    pub(crate) stops: &'a [Version],
     /// The patches that the run installs before its upgrades; `None` if kup cannot patch this etcd.
     pub(crate) patches: Option<&'a [Version]>,
 }
@@ -135,7 +137,7 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
 
         let mut versions = vec![to.clone()];
         if let Some(last) = upgrade.last.filter(|last| *last > to && upgrade.pinned.is_none()) {
-            versions.extend(release::stops(to, last));
+            versions.extend(release::stops(upgrade.stops, to, last));
         }
         for version in &versions {
             let own = of_kubeadm(version).map(|release| release.bare());

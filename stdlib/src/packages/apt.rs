@@ -2,9 +2,12 @@
 
 use super::dry_run::{self, Refusal};
 use super::format::Format;
-use super::repository::Repository;
+use super::installable::{Ban, is_missing};
+use super::repository::{Repository, read_folder};
 use super::tool::{Conventions, Search, Tool};
-use super::{CACHE, InstallMode, Package, Packages, Project, kernels, other_repository, query, words_of};
+use super::{
+    CACHE, InstallMode, Package, Packages, Project, kernels, numbers, other_repository, query, words_of,
+};
 use crate::verb::*;
 
 const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
@@ -15,6 +18,8 @@ const OPTIONS: &str = "-o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-con
 
 /// The file that Debian packages create when they need a reboot.
 const REBOOT_REQUIRED: &str = "/var/run/reboot-required";
+
+const PREFERENCES: &str = "/etc/apt/preferences";
 
 pub(super) struct Apt;
 
@@ -104,16 +109,33 @@ impl Tool for Apt {
             let command = Command::read([&words_of("apt-cache madison"), search.names].concat());
             known = madison(&host.ask(command).await?);
         }
-        let Some((base, _)) = address else { return Ok(known) };
-        if (search.is_enough)(&known) {
+        if (search.is_enough)(&known) || (address.is_none() && known.is_empty()) {
             return Ok(known);
         }
 
-        // apt's package lists may be outdated or for another minor release, so the index itself decides.
-        match index(host, base, search).await {
-            Err(_) if !known.is_empty() => Ok(known),
-            result => result,
+        // apt's package lists may be outdated or for another minor release, so the repository itself decides.
+        let mut missing = None;
+        if let Some((base, _)) = address {
+            match index(host, base, search).await {
+                Err(failure) if is_missing(&failure) && !known.is_empty() => missing = Some(failure),
+                result => return result,
+            }
         }
+
+        // The mirror has another layout than pkgs.k8s.io, so only apt can find its index.
+        let output = host.run(dry_run::command("apt-cache madison", search.names, true)).await?;
+        let found = madison(&output.stdout);
+        if found.is_empty() {
+            return Err(missing.unwrap_or_else(|| not_fetched("the package repository", &output)));
+        }
+        Ok(found)
+    }
+
+    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
+        let is_read = |name: &str| name.ends_with(".pref") || !name.contains('.');
+        let files =
+            read_folder(packages.host, Some(PREFERENCES), &format!("{PREFERENCES}.d"), is_read).await?;
+        Ok(files.iter().flat_map(|(path, content)| negative_pins(path, content)).collect())
     }
 
     async fn install(
@@ -239,19 +261,51 @@ async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Packa
         Some(Project::CriO) => format!("kup-cri-o-{minor}"),
         Some(Project::Kubernetes | Project::Other) | None => format!("kup-packages-{minor}"),
     };
-    let content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output))?;
+    let mut content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output));
+    // Some mirrors keep only a compressed index.
+    for ending in [".gz", ".xz"] {
+        if content.as_ref().is_err_and(is_missing)
+            && let Ok(found) = download(host, &format!("{from}{ending}"), &format!("{file}{ending}")).await?
+        {
+            content = Ok(found);
+        }
+    }
 
-    let text = String::from_utf8_lossy(&content);
+    // One index has the packages of all architectures.
     let mut found = Vec::new();
-    let mut name = "";
-    for line in text.lines() {
-        name = line.strip_prefix("Package:").map_or(name, str::trim);
-        if let Some(version) = line.strip_prefix("Version:") {
-            found.extend(Package::new((name, version.trim())));
+    for stanza in stanzas(&String::from_utf8_lossy(&content?)) {
+        if Format::Deb.fits(host, field(&stanza, "Architecture")) {
+            found.extend(Package::new((field(&stanza, "Package"), field(&stanza, "Version"))));
         }
     }
     found.retain(|package| search.names.contains(&package.name));
     Ok(found)
+}
+
+/// Returns the pins that forbid one patch. A wider one is a hold, which an installation of an exact version overrides.
+fn negative_pins(path: &str, content: &str) -> Vec<Ban> {
+    let mut bans = Vec::new();
+    for stanza in stanzas(content) {
+        let version = field(&stanza, "Pin").strip_prefix("version").unwrap_or_default().trim();
+        if field(&stanza, "Pin-Priority").starts_with('-') && numbers(version).len() > 2 {
+            for name in words_of(field(&stanza, "Package")) {
+                bans.push(Ban { name, version: version.to_string(), place: format!("a pin in {path}") });
+            }
+        }
+    }
+    bans
+}
+
+/// Returns the lines of each paragraph in an index or a preferences file.
+fn stanzas(text: &str) -> Vec<Vec<&str>> {
+    let lines: Vec<&str> = text.lines().collect();
+    lines.split(|line| line.trim().is_empty()).map(<[&str]>::to_vec).collect()
+}
+
+/// Returns the value of a field, or an empty string.
+fn field<'t>(stanza: &[&'t str], name: &str) -> &'t str {
+    let mut fields = stanza.iter().filter_map(|line| line.split_once(':'));
+    fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value.trim())
 }
 
 /// Returns the failure of a download. With status 404 or 403, the repository does not have this
@@ -261,14 +315,16 @@ fn not_fetched(url: &str, output: &Output) -> Failure {
     let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
     let class = if absent.is_some() { Class::Final } else { Class::Transient };
 
-    let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
-    let status = absent.map(|status| format!(": HTTP status {status}"));
-    let why = status.or(why.map(|known| format!(": {}", known.message))).unwrap_or_default();
+    // apt writes `E: Failed to fetch URL  CAUSE`.
+    let first = output.stderr.lines().find_map(|line| line.strip_prefix("E: "));
+    let cause = first.map(|line| failure::printable(line.split_once("  ").map_or(line, |(_, cause)| cause)));
+    let why = absent.map(|status| format!("HTTP status {status}")).or(cause);
+    let why = why.map(|why| format!(": {why}")).unwrap_or_default();
     Failure { class, message: format!("cannot read {url}{why}"), ..said }
 }
 
-/// Downloads a file with the proxy and the login of apt. Returns its content, or the output of the failed download. `name` is
-/// that of a temporary file.
+/// Downloads a file with the proxy and the login of apt. Returns its uncompressed content, or the output of the failed download.
+/// `name` is that of a temporary file.
 pub(super) async fn download(host: &Host, url: &str, name: &str) -> Result<Result<Vec<u8>, Output>> {
     // Often only root can read these settings. In /tmp, another user could put a link in the place of root's file.
     match download_to(host, url, &format!("/var/lib/apt/lists/partial/{name}"), true).await {
@@ -306,9 +362,17 @@ pub(super) async fn shared_keyrings(host: &Host) -> Result<Vec<String>> {
 }
 
 async fn download_to(host: &Host, url: &str, file: &str, root: bool) -> Result<Result<Vec<u8>, Output>> {
-    let helper = Command::read(["/usr/lib/apt/apt-helper", "download-file", url, file]);
-    let output = host.run(Command { root, ..helper }).await?;
-    let content = if output.ok() { host.shell.read(file).await } else { Ok(None) };
+    let helper =
+        |args: &[&str]| Command { root, ..Command::read([&["/usr/lib/apt/apt-helper"], args].concat()) };
+    let mut output = host.run(helper(&["download-file", url, file])).await?;
+    let content = if !output.ok() {
+        Ok(None)
+    } else if file.ends_with(".gz") || file.ends_with(".xz") {
+        output = host.run(helper(&["cat-file", file])).await?;
+        Ok(output.ok().then(|| output.stdout.clone().into_bytes()))
+    } else {
+        host.shell.read(file).await
+    };
     host.run(Command { root, ..Command::read(["rm", "-f", file]) }).await?;
     match content.map_err(|error| failure::shell(&error))? {
         Some(content) => Ok(Ok(content)),

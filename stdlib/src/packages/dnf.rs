@@ -3,6 +3,7 @@
 
 use super::dry_run::{self, Refusal};
 use super::format::Format;
+use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
 use super::{InstallMode, Package, Packages, kernels, numbers, query, words_of};
@@ -84,6 +85,10 @@ impl Tool for Dnf {
         // dnf keeps an index for 48 hours (dnf.conf(5), metadata_expire), so the release can be newer.
         argv.push("--refresh".to_string());
         list(packages.host, argv, search.own).await
+    }
+
+    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
+        Ok(exclusions(&versionlock_list(packages.host).await?))
     }
 
     async fn install(
@@ -193,7 +198,7 @@ impl Tool for Dnf {
     async fn without_excluded(&self, packages: &Packages<'_>, mut names: Vec<String>) -> Result<Vec<String>> {
         // dnf offers no version of an excluded package, in whichever file the exclude is.
         let command = Command::read([words_of(LIST), names.clone()].concat()).as_root();
-        let offered = listed(&packages.host.run(command).await?.stdout);
+        let offered = listed(packages.host, &packages.host.run(command).await?.stdout);
         names.retain(|name| offered.iter().any(|package| package.name == *name));
         Ok(names)
     }
@@ -253,7 +258,7 @@ async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Resul
     }
 
     if output.ok() {
-        return Ok(listed(&output.stdout));
+        return Ok(listed(host, &output.stdout));
     }
     // dnf exits with 1 if nothing matches, but also if a repository does not answer.
     if output.stderr.contains("No matching") {
@@ -264,7 +269,7 @@ async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Resul
 
 /// Returns the available packages in the output of `dnf list`, from lines such as `kubeadm.x86_64  1.34.4-150500.1.1  kubernetes`.
 /// Installed packages come first, even if no repository has them: dnf marks them with `@kubernetes`, dnf5 only with a heading.
-fn listed(said: &str) -> Vec<Package> {
+fn listed(host: &Host, said: &str) -> Vec<Package> {
     let mut found = Vec::new();
     let mut is_installed = false;
     for line in said.lines() {
@@ -274,8 +279,8 @@ fn listed(said: &str) -> Vec<Package> {
             continue;
         };
 
-        let name = name.rsplit_once('.').map_or(name, |(name, _architecture)| name);
-        if !is_installed && !from.starts_with('@') {
+        let (name, architecture) = name.rsplit_once('.').unwrap_or((name, ""));
+        if !is_installed && !from.starts_with('@') && Format::Rpm.fits(host, architecture) {
             found.extend(Package::new((name, version)));
         }
     }
@@ -302,12 +307,29 @@ async fn versionlock(packages: &Packages<'_>, verb: &str, mut entries: Vec<Strin
     packages.change(&format!("dnf -q versionlock {verb}"), &entries).await
 }
 
-/// Returns the locks in versionlock; empty if the plugin is not installed.
-async fn locks(host: &Host) -> Result<Vec<Lock>> {
+/// Returns the entries of versionlock; empty if the plugin is not installed.
+async fn versionlock_list(host: &Host) -> Result<String> {
     let command = Command::read(["dnf", "-q", "versionlock", "list", NO_REPOSITORY]).as_root();
     // The first message is from dnf, the second from dnf5.
     let output = query(host, command, ["No such command", "Unknown argument"]).await?;
-    Ok(output.stdout.lines().filter(|_| output.ok()).filter_map(Lock::read).collect())
+    Ok(if output.ok() { output.stdout } else { String::new() })
+}
+
+async fn locks(host: &Host) -> Result<Vec<Lock>> {
+    Ok(versionlock_list(host).await?.lines().filter_map(Lock::read).collect())
+}
+
+/// Returns what `dnf versionlock exclude` has added: `!kubelet-0:1.34.4-1.1.*`, or with dnf5 `evr != 1.34.4-1.1` below the name.
+fn exclusions(entries: &str) -> Vec<Ban> {
+    let mut bans = Vec::new();
+    let mut name = String::new();
+    for line in entries.lines().map(str::trim) {
+        name = Lock::read(line.trim_start_matches('!')).map_or(name, |lock| lock.name);
+        if let Some(version) = line.strip_prefix(&format!("!{name}-")).or(line.strip_prefix("evr != ")) {
+            bans.push(Ban { name: name.clone(), version: version.into(), place: "`dnf versionlock`".into() });
+        }
+    }
+    bans
 }
 
 /// An entry of versionlock that keeps a package at a version.
@@ -344,12 +366,26 @@ mod tests {
     use super::*;
     use crate::testing::fixture::{self, Fixture};
 
-    #[test]
-    fn installed_packages_are_not_available_ones() {
-        let dnf = "Installed Packages\nkubeadm.x86_64 1.33.4-1.1 @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-1.1 kubernetes\n";
-        assert_eq!(Package::join(&listed(dnf), ' '), ["kubeadm 1.34.4-1.1"]);
+    #[tokio::test]
+    async fn installed_packages_and_other_architectures_are_not_available() {
+        let mut cx = Fixture::default().step(&[]);
+        fixture::node(&mut cx).arch = "amd64".into();
+        let host = Host::of(&cx).unwrap();
+        let dnf = "Installed Packages\nkubeadm.x86_64 1.33.4-1.1 @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-1.1 kubernetes\n\
+            kubeadm.aarch64 1.34.5-1.1 kubernetes\nkubeadm.src 1.34.5-1.1 kubernetes\n";
+        assert_eq!(Package::join(&listed(&host, dnf), ' '), ["kubeadm 1.34.4-1.1"]);
         let dnf5 = "Installed packages\nkubeadm.x86_64 1.33.4-1.1 kubernetes\n\nAvailable packages\nkubeadm.x86_64 1.34.4-1.1 kubernetes\n";
-        assert_eq!(Package::join(&listed(dnf5), ' '), ["kubeadm 1.34.4-1.1"]);
+        assert_eq!(Package::join(&listed(&host, dnf5), ' '), ["kubeadm 1.34.4-1.1"]);
+    }
+
+    #[test]
+    fn reads_exclusions_but_no_locks() {
+        let banned = |entries: &str| -> Vec<String> {
+            exclusions(entries).iter().map(|ban| format!("{} {}", ban.name, ban.version)).collect()
+        };
+        assert_eq!(banned("kubeadm-0:1.33.4-1.1.*\n!kubelet-0:1.34.4-1.1.*\n"), ["kubelet 0:1.34.4-1.1.*"]);
+        let dnf5 = "Package name: kubeadm\nevr = 1.33.4-1.1\n\nPackage name: kubelet\nevr != 1.34.4-1.1\n";
+        assert_eq!(banned(dnf5), ["kubelet 1.34.4-1.1"]);
     }
 
     #[test]

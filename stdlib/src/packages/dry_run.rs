@@ -57,7 +57,7 @@ pub(super) async fn removal(packages: &Packages<'_>, names: &[String]) -> Result
     explained(needs.map(conflict).collect(), &output)
 }
 
-/// Returns a read-only command of apt-get or zypper. With `is_fresh`, it uses a temporary, newly downloaded index.
+/// Returns a read-only command of apt or zypper. With `is_fresh`, it uses a temporary, newly downloaded index.
 pub(super) fn command(line: &str, names: &[String], is_fresh: bool) -> Command {
     let script = if is_fresh { scripts::FRESH_INDEX.argv(&[]) } else { Vec::new() };
     Command::read([script, words_of(line), names.to_vec()].concat()).as_root()

@@ -19,6 +19,18 @@ impl Format {
         }
     }
 
+    /// Returns whether a node can install a package of an architecture. If kup does not know the node's, it can.
+    pub(super) fn fits(self, host: &Host, architecture: &str) -> bool {
+        let own = match (self, host.node.as_ref().map_or("", |node| node.arch.as_str())) {
+            (Format::Rpm, "amd64") => "x86_64",
+            (Format::Rpm, "arm64") => "aarch64",
+            (Format::Deb, "ppc64le") => "ppc64el",
+            (_, same @ ("amd64" | "arm64" | "ppc64le" | "s390x")) => same,
+            _ => return true,
+        };
+        [own, "all", "noarch", ""].contains(&architecture)
+    }
+
     /// Returns what follows the name of a package in the name of its file.
     pub(super) fn in_file_name(self, version: &str) -> String {
         match self {

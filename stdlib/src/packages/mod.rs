@@ -5,9 +5,9 @@ use self::format::Format;
 pub use self::installation::released_holds;
 pub(crate) use self::project::Project;
 use self::repository::Repository;
-use self::tool::Tool;
+pub(crate) use self::tool::manager_of;
 pub use self::tool::manager_of_system;
-pub(crate) use self::tool::{Search, manager_of};
+use self::tool::{Search, Tool};
 use crate::host::words;
 use crate::verb::*;
 
@@ -19,6 +19,7 @@ pub(crate) mod ensure;
 pub(crate) mod files;
 mod format;
 pub(crate) mod holds;
+pub mod installable;
 pub(crate) mod installation;
 pub(crate) mod kernels;
 mod list;
@@ -197,7 +198,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the versions in the repository of a minor release, the newest first. It changes nothing on the node.
-    pub(crate) async fn search(&self, search: &Search<'_>) -> Result<Vec<Package>> {
+    async fn search(&self, search: &Search<'_>) -> Result<Vec<Package>> {
         self.tool.search(self, search).await.map(newest_first)
     }
 

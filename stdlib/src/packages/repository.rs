@@ -244,21 +244,31 @@ impl Form {
 
 /// Reads all repository files of a package manager, in the order in which it reads them.
 async fn files(packages: &Packages<'_>) -> Result<Vec<Repository>> {
-    let host = packages.host;
-    let project = packages.project;
     let Conventions { folder, endings, main_file, .. } = *packages.tool.conventions();
+    let is_read = |name: &str| endings.iter().any(|ending| name.ends_with(ending));
+    let files = read_folder(packages.host, main_file, folder, is_read).await?;
+    Ok(files
+        .into_iter()
+        .map(|(path, content)| Repository { project: packages.project, path, content })
+        .collect())
+}
+
+/// Returns the path and the content of a main file, and of some files in a directory.
+pub(super) async fn read_folder(
+    host: &Host,
+    main_file: Option<&str>,
+    folder: &str,
+    is_read: impl Fn(&str) -> bool,
+) -> Result<Vec<(String, String)>> {
     let command = Command::read(["ls", "-A", folder]);
     let listed = host.run(command.clone()).await?;
     if !listed.ok() && !listed.stderr.contains("No such file") {
         return Err(failure::classify(&words(&command), &listed));
     }
-    let is_read = |name: &&str| endings.iter().any(|ending| name.ends_with(ending)) && !name.starts_with('.');
-    let names = listed.stdout.lines().filter(is_read).map(|name| format!("{folder}/{name}"));
-    let paths = main_file.map(str::to_string).into_iter().chain(names);
-    let reads = paths.map(|path| async move {
-        let content = host.read(&path).await?;
-        Ok(content.map(|content| Repository { project, path, content }))
-    });
+
+    let names = listed.stdout.lines().filter(|name| is_read(name) && !name.starts_with('.'));
+    let paths = main_file.map(str::to_string).into_iter().chain(names.map(|name| format!("{folder}/{name}")));
+    let reads = paths.map(|path| async move { Ok(host.read(&path).await?.map(|content| (path, content))) });
     Ok(try_together(reads.collect()).await?.into_iter().flatten().collect())
 }
 

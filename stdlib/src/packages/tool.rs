@@ -2,6 +2,7 @@
 
 use super::dry_run::Refusal;
 use super::format::Format;
+use super::installable::Ban;
 use super::repository::Repository;
 use super::{InstallMode, Package, Packages, apt, dnf, zypper};
 use crate::verb::*;
@@ -57,15 +58,15 @@ pub(super) struct Conventions {
 }
 
 /// A question to the repository of a minor release, which need not be the one that the node uses.
-pub(crate) struct Search<'a> {
+pub(super) struct Search<'a> {
     /// The repository of the node.
-    pub(crate) own: Option<&'a Repository>,
-    pub(crate) names: &'a [String],
-    pub(crate) minor: Minor,
+    pub(super) own: Option<&'a Repository>,
+    pub(super) names: &'a [String],
+    pub(super) minor: Minor,
     /// The address of a mirror, up to the minor release.
-    pub(crate) base: Option<&'a str>,
+    pub(super) base: Option<&'a str>,
     /// Whether an index has what the caller needs, so that a newer one does not matter.
-    pub(crate) is_enough: &'a (dyn Fn(&[Package]) -> bool + Sync),
+    pub(super) is_enough: &'a (dyn Fn(&[Package]) -> bool + Sync),
 }
 
 /// A package manager. [`Packages`] has the same methods for other folders, and describes them.
@@ -103,6 +104,9 @@ pub(super) trait Tool: Sync {
     ) -> Result<Vec<Package>>;
 
     async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>>;
+
+    /// Returns the rules against single versions. A hold is none, because kup releases it.
+    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>>;
 
     async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
     -> Result<Command>;

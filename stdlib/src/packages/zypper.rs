@@ -3,6 +3,7 @@
 
 use super::dry_run::{self, Refusal};
 use super::format::Format;
+use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
 use super::{CACHE, InstallMode, Package, Packages, kernels, words_of};
@@ -93,6 +94,13 @@ impl Tool for Zypper {
             ));
         }
         Ok(found)
+    }
+
+    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
+        let ban = |lock: Lock| {
+            Some(Ban { name: lock.pattern, version: lock.version?, place: "a zypper lock".into() })
+        };
+        Ok(locks(packages).await?.into_iter().filter_map(ban).collect())
     }
 
     async fn install(
@@ -249,7 +257,8 @@ struct Lock {
     pattern: String,
     /// Whether it is only for some versions or repositories.
     is_partial: bool,
-    is_for_one_version: bool,
+    /// The version, if it is only for one.
+    version: Option<String>,
 }
 
 impl Lock {
@@ -264,7 +273,7 @@ impl Lock {
             Some((start, end)) => name.starts_with(start) && name.contains(end.trim_matches('*')),
             None => self.pattern == name,
         };
-        is_named && !self.is_plain() && !self.is_for_one_version
+        is_named && !self.is_plain() && self.version.is_none()
     }
 }
 
@@ -280,11 +289,22 @@ async fn locks(packages: &Packages<'_>) -> Result<Vec<Lock>> {
             locks.push(Lock {
                 pattern: name.to_string(),
                 is_partial: element.contains("<range ") || element.contains("<repo>"),
-                is_for_one_version: element.contains("<range flag=\"==\""),
+                version: elements(element, "range").find_map(single_version),
             });
         }
     }
     Ok(locks)
+}
+
+/// Returns the version of a range that has only one. zypper 1.14.42 prints `==`, and 1.14.89 prints `=`.
+fn single_version(range: &str) -> Option<String> {
+    let version =
+        attribute(range, "version").filter(|_| matches!(attribute(range, "flag"), Some("=" | "==")))?;
+    Some(
+        format!("{version}-{}", attribute(range, "release").unwrap_or_default())
+            .trim_end_matches('-')
+            .to_string(),
+    )
 }
 
 /// Fails if a lock that kup cannot restore keeps one of these packages.

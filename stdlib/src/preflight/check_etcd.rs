@@ -54,7 +54,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let last = args::version(cx, "last").ok();
     let patched = args::versions(cx, "patched");
     let patches = if is_of_kubeadm { Some(patched.as_slice()) } else { None };
-    let upgrade = Upgrade { to: to.as_ref(), pinned: pinned.as_deref(), last: last.as_ref(), patches };
+    let upgrade = Upgrade {
+        to: to.as_ref(),
+        pinned: pinned.as_deref(),
+        last: last.as_ref(),
+        stops: &cx.inventory.stops,
+        patches,
+    };
     releases::judge(&mut findings, &status.version, members, upgrade);
     let summary = format!("{} healthy ({}{place})", count(members, "etcd member"), status.version);
     findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })

@@ -50,7 +50,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if let Some(node) = first
         && let Ok(to) = args::version(cx, "to")
     {
-        let versions = release::stops(cx.inventory.version.as_ref().unwrap_or(&to), &to);
+        let versions = release::stops(&cx.inventory.stops, cx.inventory.version.as_ref().unwrap_or(&to), &to);
         let answer = registry::ask_for_upgrade(&Host::named(cx, node), &kept, &versions).await?;
         findings.notes.extend(answer.note);
         findings.against.extend(answer.missing.into_iter().map(|image| match image.ends_with("/coredns") {

@@ -4,17 +4,14 @@
 //! repository. The check also verifies that the signing key of the repository has not expired, which otherwise
 //! only the package manager would report.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use runtime::port::Ports;
-
 use crate::components::installers::is_kubeadm;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
 use crate::host::{binary, rancher, together};
 use crate::node::package_repository;
+use crate::packages::installable::Installable;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::{SOON, TrustedKey};
-use crate::packages::{KUBERNETES, Package, Packages, Search, files, kubernetes, other_channel, unowned};
+use crate::packages::{Packages, files, other_channel, unowned};
 use crate::release::Weight;
 use crate::verb::*;
 
@@ -62,43 +59,6 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings
         .conclude(summary, "fix the package repository on these nodes, or choose a different version")
         .map_err(|failure| Failure { class, busy: busy && is_transient, culprit: absence, ..failure })
-}
-
-/// Returns the patches of a minor version that all nodes with packages can install, or why there are none. `base` is a mirror. A
-/// node that does not answer is left to `check packages`.
-#[runtime::boxed]
-pub async fn common_patches(
-    ports: &Ports,
-    inventory: &Inventory,
-    minor: Minor,
-    base: Option<&str>,
-) -> Result<BTreeSet<Version>, String> {
-    let nodes = inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
-    let mut hosts: Vec<Host> = nodes.map(|node| Host::on(ports, node)).collect();
-    hosts.retain(|host| host.packages().is_some() && !host.has_kubeadm_files());
-    let answers = together(hosts.iter().map(|host| patches_of(host, minor, base)).collect()).await;
-
-    let mut common: Option<BTreeSet<Version>> = None;
-    let mut cause = "the nodes do not install Kubernetes from packages".to_string();
-    for (host, answer) in hosts.iter().zip(answers) {
-        match answer {
-            Ok(own) => common.get_or_insert_with(|| own.clone()).retain(|version| own.contains(version)),
-            Err(failure) => cause = format!("{}: {}", host.name, failure.message),
-        }
-    }
-    let common = common.ok_or(cause)?;
-    if common.is_empty() {
-        Err(format!("no {minor} patch is in the repositories of all nodes"))
-    } else {
-        Ok(common)
-    }
-}
-
-async fn patches_of(host: &Host, minor: Minor, base: Option<&str>) -> Result<BTreeSet<Version>> {
-    let packages = Packages::of(host).await?;
-    let offered = OfferedVersions::of(&packages.offered(&KUBERNETES.map(String::from), minor, base).await?);
-    let patches = offered.0.values().flatten().filter(|one| one.minor() == minor && !one.is_prerelease());
-    Ok(patches.filter(|one| offered.has(one)).cloned().collect())
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
@@ -154,11 +114,7 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     let packages = Packages::of(host).await?;
     let found = Repository::find(&packages).await?;
     let repository = found.as_ref().ok();
-    let names = KUBERNETES.map(String::from);
-    let is_enough = |found: &[Package]| OfferedVersions::of(found).has(version);
-    let search =
-        Search { own: repository, names: &names, minor: version.minor(), base, is_enough: &is_enough };
-    let offered = packages.search(&search).await.map(|found| OfferedVersions::of(&found));
+    let offered = Installable::read(&packages, repository, version.minor(), base, Some(version)).await;
 
     let used = base.or(repository.and_then(Repository::address).map(|(own, _)| own));
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
@@ -219,48 +175,20 @@ async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> 
     )))
 }
 
-/// The available versions of each package in a repository.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct OfferedVersions(BTreeMap<String, Vec<Version>>);
-
-impl OfferedVersions {
-    fn of(packages: &[Package]) -> OfferedVersions {
-        let mut offer = OfferedVersions::default();
-        for package in packages {
-            let Some(version) = kubernetes(&package.version).as_ref().map(Version::release) else { continue };
-            offer.0.entry(package.name.clone()).or_default().push(version);
-        }
-        offer
-    }
-
-    /// Returns whether every package is available in this version.
-    fn has(&self, version: &Version) -> bool {
-        !self.0.is_empty() && self.0.values().all(|versions| versions.contains(&version.release()))
-    }
-
-    /// Returns a finding if the version is missing, with the newest version that is available.
-    fn lacks(&self, version: &Version) -> Option<String> {
-        if self.has(version) {
-            return None;
-        }
-        let newest = self.0.values().flatten().filter(|known| known.minor() == version.minor()).max();
-        let newest = newest.or_else(|| self.0.values().flatten().max());
-        Some(match newest {
-            Some(newest) => format!("no packages for {version}; the newest is {newest}"),
-            None => format!("no packages for {}", version.minor()),
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+    use crate::packages::installable::{CommonPatches, common_patches};
     use crate::packages::signing_key::tests::{OTHER, OVER};
+    use crate::packages::{KUBERNETES, kubernetes};
     use crate::testing::fixture::Fixture;
     use crate::testing::with;
     use dsl::value::Value;
 
     const LIST: &str = "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.example/core:/stable:/v1.33/deb/ /\n";
+    const LOCKS: &str = "dnf -q versionlock list --disablerepo=*";
     const MADISON: &str = "apt-cache madison kubeadm kubelet kubectl";
     const HELPER: &str = "/usr/lib/apt/apt-helper download-file http://pkgs.example/core:/stable:/v1.34/deb/Packages /var/lib/apt/lists/partial/kup-packages-v1.34";
 
@@ -342,14 +270,17 @@ mod tests {
             };
             inventory.nodes.insert(name.into(), node);
         }
+        let minor = "v1.34".parse().unwrap();
         let common = async |index: String| {
-            common_patches(&lagging(&index).ports(None), &inventory, "v1.34".parse().unwrap(), None).await
+            common_patches(&lagging(&index).ports(None), &inventory, &[minor], None).await[&minor].clone()
         };
 
-        let only_old = Ok(BTreeSet::from(["v1.34.3".parse().unwrap()]));
+        let only_old = CommonPatches::Found(BTreeSet::from(["v1.34.3".parse().unwrap()]));
         assert_eq!(common(index().replace("1.34.4", "1.34.2")).await, only_old);
         assert_eq!(common(index().replacen("1.34.4", "1.34.2", 1)).await, only_old);
-        assert!(common(String::new()).await.unwrap_err().contains("no v1.34 patch"));
+        let none = CommonPatches::Unknown("no v1.34 patch is in the repositories of all nodes".into());
+        assert_eq!(common(String::new()).await, none);
+        assert_eq!(common(index().replace("kubelet", "other")).await, none);
     }
 
     #[tokio::test]
@@ -365,7 +296,10 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_missing_version_with_the_newest_one() {
-        let fixture = apt("").on("n2").says(MADISON, " kubeadm | 1.34.4-1.1 | http://pkgs.example\n");
+        let listed =
+            " kubeadm | 1.34.4-1.1 | http://pkgs.example\n kubelet | 1.34.4-1.1 | http://pkgs.example\n";
+        let fresh = format!("{} {MADISON}", crate::scripts::FRESH_INDEX.argv(&[]).join(" "));
+        let fixture = apt("").on("n2").says(MADISON, listed).says(&fresh, listed);
         let text = check(&fixture, PackageManager::Apt, "v1.34.9").await;
         let lacks = "no packages for v1.34.9; the newest is v1.34.4";
         assert!(
@@ -401,10 +335,13 @@ mod tests {
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
         assert_eq!(fixture.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
         let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=http://10.0.0.5/core:/stable:/v1.34/rpm/";
-        let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
+        let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\nkubelet.x86_64  1.34.4-150500.1.1  kup\n";
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
-        let fixture =
-            Fixture::default().on("n1").file("/etc/yum.repos.d/k.repo", repository).says(line, listed);
+        let fixture = Fixture::default()
+            .on("n1")
+            .file("/etc/yum.repos.d/k.repo", repository)
+            .says(line, listed)
+            .says(LOCKS, "");
         let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
@@ -428,15 +365,20 @@ mod tests {
     async fn lists_the_repository_of_the_next_minor_with_dnf() {
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
         let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=https://pkgs.example/core:/stable:/v1.34/rpm/";
-        let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
-        let fixture =
-            Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);
+        let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubelet.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\nkubelet.x86_64  1.34.4-150500.1.1  kup\n";
+        let fixture = Fixture::default()
+            .on("n1")
+            .file("/etc/yum.repos.d/company.repo", repository)
+            .says(line, listed)
+            .says(LOCKS, "");
         assert_eq!(
             check(&fixture, PackageManager::Dnf, "v1.34.4").await,
             "v1.34.4 packages are available on 1 node"
         );
         // dnf sees this release only after it has read the index again.
-        let fresh = format!("{listed}kubeadm.x86_64  1.34.5-150500.1.1  kup\n");
+        let fresh = format!(
+            "{listed}kubeadm.x86_64  1.34.5-150500.1.1  kup\nkubelet.x86_64  1.34.5-150500.1.1  kup\n"
+        );
         let fixture = fixture.says(&format!("{line} --refresh"), &fresh);
         let text = check(&fixture, PackageManager::Dnf, "v1.34.5").await;
         assert!(!text.contains("n1"), "{text}");

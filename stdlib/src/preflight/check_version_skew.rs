@@ -44,6 +44,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     {
         warnings.extend(old_configuration(&cluster, &configured, &target)?);
     }
+    if let Some(candidate) = RELEASES.of(target.minor()).and_then(|release| release.candidate.as_ref()) {
+        warnings.push(format!(
+            "kup knows {} only up to {candidate}, so its checks can miss problems",
+            target.minor()
+        ));
+    }
     warnings.extend(installer::warnings(&cx.inventory, &target));
     Ok(Note::from(text).with_warnings(warnings))
 }
@@ -248,9 +254,6 @@ fn notes(cluster: &Inventory, low: &Version, to: &Version, today: Option<Date>) 
         return vec![format!("kup's release data ends before {} ({})", to.minor(), RELEASES.known_until)];
     };
     let mut notes = Vec::new();
-    if let Some(candidate) = &release.candidate {
-        notes.push(format!("kup knows {} only up to {candidate}", to.minor()));
-    }
     if let Some(eol) = release.eol.filter(|eol| today.is_some_and(|today| today > *eol)) {
         notes.push(format!("{} reached end of life on {eol}", to.minor()));
     }

@@ -20,7 +20,7 @@ mod check_kubelet_configuration;
 pub(crate) mod check_machines;
 mod check_manifests;
 mod check_nodes_ready;
-pub mod check_packages;
+mod check_packages;
 mod check_removed_apis;
 mod check_requests;
 mod check_single_points;

@@ -22,7 +22,7 @@ const RELEASE_CYCLE: SignedDuration = SignedDuration::from_hours(122 * 24);
 pub(crate) struct Release {
     /// The version, such as `v1.34`.
     pub(crate) minor: Minor,
-    /// The pre-release that this row describes, as long as kup knows no release of the minor version.
+    /// The pre-release that this row describes, as long as kup has no facts about a release of the minor version.
     pub(crate) candidate: Option<Version>,
     /// The day on which the release calendar expects the release of a candidate.
     planned: Option<Date>,
@@ -88,8 +88,9 @@ pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
 }
 
 /// Returns the versions that the control plane gets in an upgrade: one for each minor version, and the target last.
-pub(crate) fn stops(from: &Version, to: &Version) -> Vec<Version> {
-    match RELEASES.upgrade_releases().upgrade_path(from, None, to) {
+/// `chosen` are the inventory's `stops`.
+pub(crate) fn stops(chosen: &[Version], from: &Version, to: &Version) -> Vec<Version> {
+    match RELEASES.upgrade_releases().with_stops(chosen).upgrade_path(from, None, to) {
         Ok(stops) => stops.into_iter().map(|stop| stop.version).collect(),
         // `check version skew` refuses such an upgrade.
         Err(_) => vec![to.clone()],
@@ -105,7 +106,7 @@ pub fn missing_release(today: Date) -> Option<String> {
 impl Table {
     /// Returns why the minor version after the last released one of this table probably exists.
     fn missing_minor(&self, today: Date) -> Option<String> {
-        let last = self.release.iter().rfind(|release| release.candidate.is_none())?;
+        let last = self.release.iter().rfind(|release| release.is_out())?;
         let next = Minor { minor: last.minor.minor + 1, ..last.minor };
         let (day, verb) = match self.of(next).and_then(|release| release.planned) {
             Some(planned) => (planned, "was planned for"),
@@ -121,7 +122,7 @@ impl Table {
             Version { major, minor, patch: release.newest, pre: String::new(), vendor: String::new() }
         };
         ReleaseTable {
-            releases: self.release.iter().filter(|release| release.candidate.is_none()).map(stop).collect(),
+            releases: self.release.iter().filter(|release| release.is_out()).map(stop).collect(),
             kubelet_skew: self.kubelets_behind,
             kubelet_stops: removed_flags::kubelet_stops(),
         }
@@ -134,6 +135,10 @@ impl Table {
 }
 
 impl Release {
+    fn is_out(&self) -> bool {
+        self.candidate.is_none() || self.released.is_some()
+    }
+
     /// Returns whether the table knows what this patch release installs.
     pub(crate) fn knows(&self, version: &Version) -> bool {
         let is_in_row = match &self.candidate {
@@ -309,10 +314,20 @@ mod tests {
     }
 
     #[test]
-    fn a_candidate_is_named_and_is_never_a_stop_of_an_upgrade() {
+    fn a_candidate_is_named_and_is_no_stop_of_an_upgrade_until_its_release() {
         let minor = "v1.38".parse().unwrap();
         let dated = Dated { known_until: Date::constant(2026, 12, 28), newest: minor };
         assert!(dated.note("x", minor).unwrap().contains("only pre-releases of v1.38"));
-        assert!(RELEASES.upgrade_releases().releases.iter().all(|release| release.minor() != minor));
+
+        let is_stop =
+            |table: &Table| table.upgrade_releases().releases.iter().any(|one| one.minor() == minor);
+        let text = include_str!("versions.toml").replace("released = \"2026-12-16", "# ");
+        let planned: Table = toml::from_str(&text).unwrap();
+        assert!(is_stop(&RELEASES) && !is_stop(&planned));
+        let missing = planned.missing_minor(Date::constant(2026, 12, 17));
+        assert_eq!(
+            missing.unwrap(),
+            "v1.38 was planned for 2026-12-16, but kup's data tables do not list it"
+        );
     }
 }

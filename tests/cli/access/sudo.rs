@@ -35,10 +35,10 @@ fn holds_password(folder: &std::path::Path) -> bool {
 #[test]
 fn the_plan_reports_the_nodes_that_need_a_sudo_password() {
     let kup = kup();
-    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", FREE), ("w3", ASKS)]) else {
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", FREE), ("w2", ASKS), ("w3", ASKS)]) else {
         return;
     };
-    let told = "sudo requires a password on w1, w3\n";
+    let told = "sudo requires a password on w2, w3\n";
     let plan = format!("plan who.kup {OPTIONS}");
     let ran = kup.run(&plan).exits(8).says(told);
     ran.says(&format!("hint: to be prompted for it once: kup {plan} --ask-sudo-password\n"))
@@ -192,4 +192,34 @@ fn a_run_that_continues_at_a_terminal_asks_for_its_password_again() {
     terminal.shows("sudo password for the nodes:");
     terminal.types(PASSWORD);
     terminal.shows("exit 0");
+}
+
+#[test]
+fn no_node_refuses_sudo_twice_in_one_command() {
+    let kup = kup();
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS), ("w3", ASKS)]) else {
+        return;
+    };
+    let refusals = || {
+        ["w1", "w2", "w3"].map(|node| {
+            let log = fs::read_to_string(kup.path(&format!("ssh/{node}.ops/sudo.log"))).unwrap_or_default();
+            log.matches("incorrect password").count() + log.matches("a password is required").count()
+        })
+    };
+
+    let Some(terminal) = Terminal::open(&kup, (100, 50), &format!("kup plan who.kup {OPTIONS}")) else {
+        return;
+    };
+    let prompt = "sudo password for the nodes:";
+    let mut screen = String::new();
+    for password in ["bad1", "bad2", PASSWORD] {
+        terminal.shows(&format!("{screen}{prompt}"));
+        terminal.types(password);
+        screen += &format!("{prompt}\nsudo rejected the password, try again\n");
+    }
+    terminal.shows("exit 0");
+    assert_eq!(refusals(), [1, 1, 1]);
+
+    kup.run(&format!("plan who.kup {OPTIONS}")).exits(8).says("sudo requires a password on w1\n");
+    assert_eq!(refusals(), [2, 1, 1]);
 }

@@ -371,9 +371,9 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
     let ran = kup.run("run std/kubeadm-hops --sim 1+2@v1.34.2 --yes --json --set target=v1.34.2").exits(0);
     assert_eq!(changes(&ran), [""; 0], "a second run has nothing to do");
     kup.run("plan std/kubeadm-hops --sim 1+2@v1.34.2 --set target=v1.33.4").exits(4).says("is a downgrade");
-    kup.run("plan std/kubeadm-hops --sim 1+2@v1.36.1 --set target=v1.39.0")
+    kup.run("plan std/kubeadm-hops --sim 1+2@v1.36.1 --set target=v1.40.0")
         .exits(4)
-        .says("kup knows no v1.38 release");
+        .says("kup knows no v1.39 release");
 }
 
 #[test]

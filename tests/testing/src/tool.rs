@@ -34,6 +34,7 @@ const PROGRAMS: &[(&str, &[&str], &str, Known)] = &[
     ("etcdctl", &["version"], "etcdctl version: ", Known::Only("3.4")),
     ("gpg", &["--version"], "(GnuPG) ", Known::Only("2.2")),
     ("gpg-agent", &["--version"], "", Known::All),
+    ("gzip", &["--version"], "", Known::All),
     ("iptables", &["--version"], "iptables v", Known::Since("1.8")),
     ("nft", &["--version"], "", Known::All),
     ("node", &["--version"], "v", Known::Since("18.0")),
@@ -54,6 +55,7 @@ const PROGRAMS: &[(&str, &[&str], &str, Known)] = &[
     ("sudo", &["-V"], "Sudo version ", Known::Only("1.9")),
     ("timeout", &["--version"], "(GNU coreutils) ", Known::Since("8.31")),
     ("tmux", &["-V"], "tmux ", Known::Only("3.3")),
+    ("xz", &["--version"], "", Known::All),
     ("zypper", &["--version"], "zypper ", Known::Only("1.14")),
 ];
 

@@ -17,7 +17,7 @@ mod sudo;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
@@ -104,6 +104,8 @@ struct SshShell {
     logins: LoginGate<Refusal>,
     /// sudo with a password. Without a password, sudo must not ask for one.
     sudo: Option<Sudo>,
+    /// The answer of the first sudo without a password, if it has asked for one. Each further call could count as a failed login.
+    first_refusal: OnceLock<Option<RawOutput>>,
     // This field comes after the connection, because the last owner deletes the directory.
     shared: Arc<Shared>,
 }
@@ -137,6 +139,7 @@ impl Shells for Ssh {
                 connection: tokio::sync::Mutex::default(),
                 logins: LoginGate::default(),
                 sudo: self.shared.options.passwords.on(ssh),
+                first_refusal: OnceLock::new(),
                 shared: self.shared.clone(),
             })
         });
@@ -336,7 +339,17 @@ impl SshShell {
             (connection, None) => connection,
         };
         let (is_root, sudo) = self.login(&connection, command.root).await?;
-        connection.run(invocation(is_root)?, sudo, &command.stdin).await.map_err(|e| self.error(e))
+        let lacks_password = command.root && !is_root;
+        if lacks_password && let Some(Some(refusal)) = self.first_refusal.get() {
+            return Ok(refusal.clone());
+        }
+
+        let output =
+            connection.run(invocation(is_root)?, sudo, &command.stdin).await.map_err(|e| self.error(e))?;
+        if lacks_password {
+            self.first_refusal.get_or_init(|| sudo::demands_password(&output).then(|| output.clone()));
+        }
+        Ok(output)
     }
 
     async fn run_raw(&self, command: &Command) -> Result<RawOutput, ShellError> {

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::frame::{Frame, split};
 use super::login_gate::{Attempt, LoginGate};
-use super::persistent_shell::random;
+use super::persistent_shell::{RawOutput, random};
 
 /// The passwords for sudo, by the ssh name of a node.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +70,13 @@ impl fmt::Debug for Password {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("***")
     }
+}
+
+/// Returns whether `sudo -n` has refused a command because it needs a password. The second message is from sudo-rs.
+pub(super) fn demands_password((code, _, errors): &RawOutput) -> bool {
+    let errors = String::from_utf8_lossy(errors);
+    *code != 0
+        && ["a password is required", "authentication is required"].iter().any(|sign| errors.contains(sign))
 }
 
 /// sudo on one node.

@@ -90,7 +90,7 @@ fn due<'p>(patches: &'p [Version], now: &Version, before: &Version, is_last: boo
 fn expected(cx: &Context, member: &Member, before: &Version) -> Version {
     let now = member.release.clone();
     let Some(cluster) = cx.inventory.version.as_ref().filter(|_| cx.is_plan()) else { return now };
-    let stops = release::stops(cluster, before);
+    let stops = release::stops(&cx.inventory.stops, cluster, before);
     let earlier = stops.iter().filter(|stop| *stop < before).filter_map(releases::of_kubeadm);
     earlier.fold(now, Version::max)
 }
@@ -139,7 +139,7 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
 fn refuse_unused(cx: &Context, patches: &[Version], now: &Version, to: &Version) -> Result<()> {
     let mut minors = vec![now.minor()];
     if let Some(cluster) = &cx.inventory.version {
-        let stops = release::stops(cluster, to);
+        let stops = release::stops(&cx.inventory.stops, cluster, to);
         let earlier = stops.iter().filter(|stop| *stop < to).filter_map(releases::of_kubeadm);
         minors.extend(earlier.map(|release| release.minor()));
     }

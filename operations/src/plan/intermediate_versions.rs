@@ -1,0 +1,44 @@
+//! Chooses the patches at which an upgrade over several minor versions stops, by the same rule as its target.
+
+use dsl::program::TARGET;
+use dsl::value::{Minor, Value, Version};
+use engine::inventory::Inventory;
+use engine::plan::Plan;
+use runtime::port::Ports;
+use stdlib::packages::installable::{CommonPatches, common_patches};
+use stdlib::release::patches::{DEFAULT_AGE, Patches};
+
+use super::params::today;
+
+/// Returns the intermediate versions that differ from those in a plan, which come from kup's table. If the nodes offer no patch,
+/// the table's stays, and `check packages` explains why they cannot install it.
+pub(super) async fn choose(ports: &Ports, plan: &Plan, inventory: &Inventory) -> Vec<Version> {
+    let (Some(from), Some(Value::Version(target))) = (&inventory.version, plan.params.get(TARGET)) else {
+        return Vec::new();
+    };
+    let mut minors: Vec<Minor> = Vec::new();
+    for stop in
+        inventory.releases.releases.iter().filter(|stop| from.minor < stop.minor && stop.minor < target.minor)
+    {
+        let is_in_minor =
+            |value: &Value| matches!(value, Value::Version(used) if used.minor() == stop.minor());
+        if plan.steps.iter().any(|step| step.args.values().any(is_in_minor)) {
+            minors.push(stop.minor());
+        }
+    }
+    if minors.is_empty() {
+        return Vec::new();
+    }
+
+    let mirror = plan.params.get("mirror").and_then(Value::as_text).map(|url| url.trim_end_matches('/'));
+    let mut stops = Vec::new();
+    for (minor, answer) in common_patches(ports, inventory, &minors, mirror).await {
+        if let CommonPatches::Found(offered) = answer
+            && let Ok(choice) = Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today())
+            && !inventory.releases.releases.contains(&choice.version)
+        {
+            stops.push(choice.version);
+        }
+    }
+    stops
+}
