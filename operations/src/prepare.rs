@@ -65,7 +65,7 @@ impl Connection {
         environment: &Environment,
         closed: &[NodeWithoutRoot],
     ) -> Result<bool> {
-        let asks = sudo::asks_again(&self.context)
+        let asks = sudo::asks_again(&self.context, closed)
             || (self.may_ask && sudo::begins_to_ask(&mut self.context, closed));
         if asks {
             self.ports = environment.connect(&self.context).await?;

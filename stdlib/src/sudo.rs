@@ -20,6 +20,8 @@ pub struct NodeWithoutRoot {
     pub node: String,
     /// Whether sudo asks for a password that kup does not have.
     pub asks: bool,
+    /// Whether kup has not sent the password, because another node has rejected it.
+    pub is_untried: bool,
     /// Why sudo failed.
     pub failure: Failure,
 }
@@ -41,17 +43,13 @@ pub fn nodes_for_root<'i>(
 
 /// Tries sudo, and returns the nodes on which it fails. A node that does not answer is omitted, because a resumed run may wait for it.
 ///
-/// A refusal can count as a failed login, and lock the account. So one node goes first, and each `attempt` begins with another one.
-pub async fn nodes_without_root(
-    ports: &Ports,
-    mut nodes: Vec<&Node>,
-    attempt: usize,
-) -> Vec<NodeWithoutRoot> {
+/// A refusal can count as a failed login, and lock the account. So the first node goes alone.
+pub async fn nodes_without_root(ports: &Ports, mut nodes: Vec<&Node>) -> Vec<NodeWithoutRoot> {
     // kup did not log in to nodes without cgroup data: they belong to a provider, and ssh does not reach them.
     nodes.retain(|node| !node.windows && !node.cgroup.is_empty());
-    let Some(at) = attempt.checked_rem(nodes.len()) else { return Vec::new() };
+    let Some((first, nodes)) = nodes.split_first() else { return Vec::new() };
 
-    let mut closed = Vec::from_iter(try_sudo(ports, nodes.remove(at)).await);
+    let mut closed = Vec::from_iter(try_sudo(ports, first).await);
     if !closed.iter().any(|first| first.asks) {
         let others = futures::future::join_all(nodes.iter().map(|node| try_sudo(ports, node))).await;
         closed.extend(others.into_iter().flatten());
@@ -72,8 +70,13 @@ async fn try_sudo(ports: &Ports, node: &Node) -> Option<NodeWithoutRoot> {
         Ok(Err(error @ ShellError::Refused(_))) => failure::shell(&error),
         Err(_) => Failure::last(format!("`sudo sh` did not finish within {}s", TIMEOUT.as_secs())),
     };
-    let asks = failure::known(&failure.output).is_some_and(|known| known.name == "sudo-password");
-    Some(NodeWithoutRoot { node: node.name.clone(), asks, failure })
+    let is = |name: &str| failure::known(&failure.output).is_some_and(|known| known.name == name);
+    Some(NodeWithoutRoot {
+        node: node.name.clone(),
+        asks: is("sudo-password"),
+        is_untried: is("sudo-untried"),
+        failure,
+    })
 }
 
 /// Returns the nodes on which these steps run their commands.

@@ -270,7 +270,9 @@ impl Environment {
         let nodes = stdlib::sudo::nodes_for_root(&saved.stored.plan, &saved.stored.inventory, needs_root);
         match sudo::nodes_without_root(&ports, nodes).await {
             closed if closed.is_empty() => Ok(ports),
-            _ if sudo::asks_again(cx) => Box::pin(self.reconnect(cx, saved, inputs, required)).await,
+            closed if sudo::asks_again(cx, &closed) => {
+                Box::pin(self.reconnect(cx, saved, inputs, required)).await
+            }
             closed => Err(sudo::error(cx, closed)),
         }
     }

@@ -1,6 +1,7 @@
 //! Reads the sudo passwords for the nodes, and reports before a run if one is missing. Passwords are kept
 //! only in memory.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Secret;
@@ -19,6 +20,9 @@ const MAX_TRIES: usize = 3;
 
 /// The passwords that the user has typed, so that kup can see later which of them were wrong.
 static TYPED: Mutex<Vec<Passwords>> = Mutex::new(Vec::new());
+
+/// The nodes whose sudo has refused this command.
+static REFUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// The ssh name of a node with a separate password, and the location of this password.
 pub type NodePassword = (String, Secret);
@@ -52,17 +56,26 @@ pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result
     Ok(passwords)
 }
 
-/// Tries sudo on some nodes, and returns those on which it fails.
-pub(crate) async fn nodes_without_root(ports: &Ports, nodes: Vec<&Node>) -> Vec<NodeWithoutRoot> {
-    let attempt = TYPED.lock().unwrap_or_else(PoisonError::into_inner).len();
-    stdlib::sudo::nodes_without_root(ports, nodes, attempt).await
+/// Tries sudo on some nodes, and returns those on which it fails. A password goes first to a node that has not refused yet.
+pub(crate) async fn nodes_without_root(ports: &Ports, mut nodes: Vec<&Node>) -> Vec<NodeWithoutRoot> {
+    nodes.sort_by_key(|node| has_refused(&node.name));
+    let closed = stdlib::sudo::nodes_without_root(ports, nodes).await;
+
+    let refused = closed.iter().filter(|one| !one.is_untried).map(|one| one.node.clone());
+    REFUSED.lock().unwrap_or_else(PoisonError::into_inner).extend(refused);
+    closed
 }
 
-/// Returns whether kup should connect and ask again, because the typed password was wrong. It also reports this.
-pub(crate) fn asks_again(cx: &Context) -> bool {
+fn has_refused(node: &str) -> bool {
+    REFUSED.lock().unwrap_or_else(PoisonError::into_inner).contains(node)
+}
+
+/// Returns whether kup should connect and ask again, because the typed password was wrong. It also reports this. The next password
+/// needs a node that has not refused yet, because a second refusal could lock the account there.
+pub(crate) fn asks_again(cx: &Context, closed: &[NodeWithoutRoot]) -> bool {
     let typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
     let wrong = typed.iter().rev().take_while(|passwords| passwords.is_wrong()).count();
-    let again = (1..MAX_TRIES).contains(&wrong);
+    let again = (1..MAX_TRIES).contains(&wrong) && closed.iter().any(|one| !has_refused(&one.node));
     if again {
         cx.report(Notice::WrongPassword);
     }

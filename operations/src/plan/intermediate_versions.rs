@@ -9,12 +9,18 @@ use stdlib::packages::installable::{CommonPatches, common_patches};
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use super::params::today;
+use super::planning::Refusal;
+use crate::{Error, Exit};
 
 /// Returns the intermediate versions that differ from those in a plan, which come from kup's table. If the nodes offer no patch,
 /// the table's stays, and `check packages` explains why they cannot install it.
-pub(super) async fn choose(ports: &Ports, plan: &Plan, inventory: &Inventory) -> Vec<Version> {
+pub(super) async fn choose(
+    ports: &Ports,
+    plan: &Plan,
+    inventory: &Inventory,
+) -> Result<Vec<Version>, Refusal> {
     let (Some(from), Some(Value::Version(target))) = (&inventory.version, plan.params.get(TARGET)) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
     let mut minors: Vec<Minor> = Vec::new();
     for stop in
@@ -27,18 +33,26 @@ pub(super) async fn choose(ports: &Ports, plan: &Plan, inventory: &Inventory) ->
         }
     }
     if minors.is_empty() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
 
     let mirror = plan.params.get("mirror").and_then(Value::as_text).map(|url| url.trim_end_matches('/'));
     let mut stops = Vec::new();
     for (minor, answer) in common_patches(ports, inventory, &minors, mirror).await {
-        if let CommonPatches::Found(offered) = answer
-            && let Ok(choice) = Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today())
-            && !inventory.releases.releases.contains(&choice.version)
-        {
-            stops.push(choice.version);
-        }
+        let offered = match answer {
+            CommonPatches::Found(offered) => offered,
+            CommonPatches::Unknown(_) => continue,
+            CommonPatches::Unreadable(cause) => return Err(Refusal::Repository { minor, cause }),
+        };
+        let choice = Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today());
+        stops.extend(choice.map(|choice| choice.version));
     }
-    stops
+    stops.retain(|stop| !inventory.releases.releases.contains(stop));
+    Ok(stops)
+}
+
+/// Returns the error for a node that cannot read its repository. `cause` begins with the node's name.
+pub(crate) fn unreadable_repository(minor: Minor, cause: &str) -> Error {
+    Error::new(Exit::Blocked, format!("cannot choose a {minor} patch: {cause}"))
+        .hint("fix the node's access to its package repository, or set `mirror` to another one")
 }

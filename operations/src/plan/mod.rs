@@ -10,7 +10,7 @@ pub mod example_clusters;
 pub mod failed_checks;
 pub mod forecast;
 pub mod hash;
-mod intermediate_versions;
+pub(crate) mod intermediate_versions;
 pub mod laws;
 pub(crate) mod logins;
 pub mod names;

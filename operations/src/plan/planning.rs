@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Expr, ExprKind, Kind, Program, Role};
+use dsl::value::Minor;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
@@ -93,6 +94,13 @@ pub enum Refusal {
     Playbook(Vec<Diagnostic>),
     /// kup cannot become root on these nodes.
     Sudo(Vec<NodeWithoutRoot>),
+    /// A node cannot read the repository of an intermediate version.
+    Repository {
+        /// The intermediate minor version.
+        minor: Minor,
+        /// The node's name, and the cause.
+        cause: String,
+    },
 }
 
 /// Expands a playbook for a cluster. Fails if a line of an extension has no effect.
@@ -165,7 +173,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
             return Err(Refusal::Sudo(without_root));
         }
     }
-    inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await;
+    inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await?;
     if !inventory.stops.is_empty() {
         plan = expand(program, given, &inventory)?;
     }

@@ -10,6 +10,7 @@ use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::port::Ports;
 
+use super::intermediate_versions::unreadable_repository;
 use super::shared_extensions::SharedExtensions;
 use super::unused_settings::UnusedSettings;
 use crate::environment::{Environment, sudo};
@@ -183,6 +184,7 @@ impl RunRequest {
                 Error::reported(Exit::Blocked)
             }
             Refusal::Sudo(closed) => sudo::error(cx, closed),
+            Refusal::Repository { minor, cause } => unreadable_repository(minor, &cause),
         }
     }
 }

@@ -425,6 +425,7 @@ fn messages(refusal: Refusal) -> Vec<String> {
         Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
         Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
         Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
+        Refusal::Repository { cause, .. } => vec![cause.clone()],
     }
 }
 

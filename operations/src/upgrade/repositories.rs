@@ -1,6 +1,5 @@
 //! Asks the nodes of a kubeadm cluster which patches they can install. A mirror can lag behind kup's table, and the table ages.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,6 +7,7 @@ use dsl::program::ExprKind;
 use dsl::value::{Minor, Value};
 use runtime::readonly::read_only;
 use stdlib::packages::installable::{CommonPatches, common_patches};
+use stdlib::sudo::NodeWithoutRoot;
 
 use super::cluster_kind::{ClusterKind, KnownCluster};
 use crate::environment::{Environment, sudo};
@@ -35,19 +35,19 @@ impl KnownCluster {
         let now = self.version.minor();
         let known = self.inventory.releases.releases.last().map_or(0, |release| release.minor);
         let minors = (now.minor..=known.max(now.minor) + 1).map(|minor| Minor { minor, ..now });
-        self.ask_nodes(cx, args, connector, &Vec::from_iter(minors))
+        self.ask_nodes(cx, args, connector, &Vec::from_iter(minors)).map(drop)
     }
 
-    /// Records the patches of some minor versions.
+    /// Records the patches of some minor versions. Returns the nodes on which kup cannot become root.
     pub(super) fn ask_nodes(
         &mut self,
         cx: &Context,
         args: &RunOptions,
         connector: &mut Connector,
         minors: &[Minor],
-    ) -> Result<()> {
+    ) -> Result<Vec<NodeWithoutRoot>> {
         if self.kind != ClusterKind::Kubeadm {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let cx = &if args.sim.is_some() {
             Context { listener: Arc::new(Quiet), ..cx.clone() }
@@ -56,46 +56,46 @@ impl KnownCluster {
         };
         let environment = Environment::new(cx, args)?;
 
-        let answers = environment.block_on(async {
+        let not_asked = CommonPatches::Unknown("kup could not ask the nodes".to_string());
+        self.offered = minors.iter().map(|minor| (*minor, not_asked.clone())).collect();
+        environment.block_on(async {
             let mut connection = connector.connect(cx, &environment, args).await?;
-            let answers = ask(&mut connection, &environment, args, minors).await?;
+            let closed = self.ask(&mut connection, &environment, args, minors).await?;
             connector.keep(connection, &environment);
-            Ok(answers)
-        })?;
-        let not_asked =
-            |minor: &Minor| (*minor, CommonPatches::Unknown("kup could not ask the nodes".to_string()));
-        self.offered = answers.unwrap_or_else(|| minors.iter().map(not_asked).collect());
-        Ok(())
+            Ok(closed)
+        })
     }
-}
 
-/// Returns `None` if kup cannot log in or become root. The plan reports the cause, if its playbook needs the nodes.
-async fn ask(
-    connection: &mut Connection,
-    environment: &Environment,
-    args: &RunOptions,
-    minors: &[Minor],
-) -> Result<Option<BTreeMap<Minor, CommonPatches>>> {
-    let ports = read_only(connection.ports.clone());
-    let read = async {
-        let hosts = environment.hosts_of_run(&ports, args).await?;
-        stdlib::inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
-    };
-    let (Ok(mirror), Ok((inventory, _))) = (mirror(args), read.await) else { return Ok(None) };
+    async fn ask(
+        &mut self,
+        connection: &mut Connection,
+        environment: &Environment,
+        args: &RunOptions,
+        minors: &[Minor],
+    ) -> Result<Vec<NodeWithoutRoot>> {
+        let ports = read_only(connection.ports.clone());
+        let read = async {
+            let hosts = environment.hosts_of_run(&ports, args).await?;
+            stdlib::inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
+        };
+        // The plan reports the cause, if its playbook needs the nodes.
+        let (Ok(mirror), Ok((inventory, _))) = (mirror(args), read.await) else { return Ok(Vec::new()) };
 
-    while environment.is_real() {
-        let nodes = inventory.nodes.values().filter(|node| !node.outside_cluster).collect();
-        let closed = sudo::nodes_without_root(&connection.ports, nodes).await;
-        if closed.is_empty() {
-            break;
+        while environment.is_real() {
+            let nodes = inventory.nodes.values().filter(|node| !node.outside_cluster).collect();
+            let closed = sudo::nodes_without_root(&connection.ports, nodes).await;
+            if closed.is_empty() {
+                break;
+            }
+            if !connection.prompt(environment, &closed).await? {
+                return Ok(closed);
+            }
         }
-        if !connection.prompt(environment, &closed).await? {
-            return Ok(None);
-        }
+
+        let ports = read_only(connection.ports.clone());
+        self.offered = common_patches(&ports, &inventory, minors, mirror.as_deref()).await;
+        Ok(Vec::new())
     }
-    Ok(Some(
-        common_patches(&read_only(connection.ports.clone()), &inventory, minors, mirror.as_deref()).await,
-    ))
 }
 
 /// Returns the setting `mirror`, from an option, a values file, the environment or a `set` line.

@@ -8,9 +8,11 @@ use dsl::written::Release;
 use stdlib::packages::installable::CommonPatches;
 use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
 
+use crate::environment::sudo;
 use crate::library::shipped::{self, Shipped};
 use crate::options::stored::load_run_options;
 use crate::options::{RunOptions, Upgrade};
+use crate::plan::intermediate_versions::unreadable_repository;
 use crate::plan::params::today;
 use crate::playbook::compile;
 use crate::prepare::Connector;
@@ -106,7 +108,10 @@ impl Target {
 
         let mut cluster = read_cluster(cx, options)?;
         if let (Release::Minor(minor), Some(connector)) = (release, connector) {
-            cluster.ask_nodes(cx, options, connector, &[*minor])?;
+            let closed = cluster.ask_nodes(cx, options, connector, &[*minor])?;
+            if !closed.is_empty() {
+                return Err(sudo::error(cx, closed));
+            }
         }
         Target::choose(&cluster, release)
     }
@@ -144,10 +149,7 @@ fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
             }),
             Err(why) => Err(format!("{why}; {cause}")),
         },
-        Some(CommonPatches::Unreadable(cause)) => {
-            return Err(Error::new(Exit::Blocked, format!("cannot choose a {minor} patch: {cause}"))
-                .hint("fix the node's access to its package repository, or set `mirror` to another one"));
-        }
+        Some(CommonPatches::Unreadable(cause)) => return Err(unreadable_repository(minor, cause)),
         None => by_table,
     };
     choice.map_err(|why| {

@@ -315,10 +315,16 @@ fn not_fetched(url: &str, output: &Output) -> Failure {
     let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
     let class = if absent.is_some() { Class::Final } else { Class::Transient };
 
+    // The table's most general message only repeats ours.
+    let known = failure::known(&failure::said(output))
+        .filter(|known| said.is_busy() && !known.message.starts_with("cannot read"));
     // apt writes `E: Failed to fetch URL  CAUSE`.
     let first = output.stderr.lines().find_map(|line| line.strip_prefix("E: "));
     let cause = first.map(|line| failure::printable(line.split_once("  ").map_or(line, |(_, cause)| cause)));
-    let why = absent.map(|status| format!("HTTP status {status}")).or(cause);
+    let why = absent
+        .map(|status| format!("HTTP status {status}"))
+        .or(known.map(|known| known.message.clone()))
+        .or(cause);
     let why = why.map(|why| format!(": {why}")).unwrap_or_default();
     Failure { class, message: format!("cannot read {url}{why}"), ..said }
 }

@@ -157,25 +157,30 @@ fn intersect<'a>(
     answers: impl Iterator<Item = (&'a Host, Result<&'a BTreeSet<Version>, &'a Failure>)>,
 ) -> CommonPatches {
     let mut common: Option<BTreeSet<Version>> = None;
-    let mut cause = "the nodes do not install Kubernetes from packages".to_string();
+    let mut cause = None;
     for (host, answer) in answers {
         let kubelet = host.node.as_ref().and_then(|node| node.kubelet.as_ref());
         let is_ahead = kubelet.is_none_or(|kubelet| kubelet.minor() < minor);
         match answer {
-            Ok(own) => {
-                common.get_or_insert_with(|| own.clone()).retain(|version| own.contains(version));
-                cause = format!("no {minor} patch is in the repositories of all nodes");
-            }
-            Err(failure) if failure.unreachable || (is_ahead && is_missing(failure)) => {
-                cause = format!("{}: {}", host.name, failure.message);
+            Ok(own) => common.get_or_insert_with(|| own.clone()).retain(|version| own.contains(version)),
+            Err(failure) if failure.unreachable => {}
+            Err(failure) if is_ahead && is_missing(failure) => {
+                cause = Some(format!("{}: {}", host.name, failure.message))
             }
             Err(failure) => return CommonPatches::Unreadable(format!("{}: {}", host.name, failure.message)),
         }
     }
 
-    let mut patches = common.unwrap_or_default();
+    let Some(mut patches) = common.filter(|_| cause.is_none()) else {
+        return CommonPatches::Unknown(
+            cause.unwrap_or("the nodes do not install Kubernetes from packages".into()),
+        );
+    };
     patches.retain(|version| version.minor() == minor && !version.is_prerelease());
-    if patches.is_empty() { CommonPatches::Unknown(cause) } else { CommonPatches::Found(patches) }
+    if patches.is_empty() {
+        return CommonPatches::Unknown(format!("no {minor} patch is in the repositories of all nodes"));
+    }
+    CommonPatches::Found(patches)
 }
 
 /// Returns whether a server has answered that it has no such repository. pkgs.k8s.io answers with 403.

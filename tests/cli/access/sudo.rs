@@ -161,7 +161,11 @@ fn a_run_with_a_sudo_password_can_be_resumed() {
 fn kup_asks_again_after_a_wrong_sudo_password_but_only_twice() {
     let text = "playbook \"x\"\nstage s { each node in nodes { run command \"test -f HERE/ready\" unless=\"false\" } }\n";
     let kup = with_playbook(kup(), "wait.kup", text);
-    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };
+    let Some(_hosts) =
+        Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS), ("w3", ASKS), ("w4", ASKS)])
+    else {
+        return;
+    };
     let typed = |command: &str, passwords: &[&str], exit: &str| {
         let terminal = Terminal::open(&kup, (100, 50), &format!("kup {command} --ask-sudo-password"))?;
         let prompt = "sudo password for the nodes:";
@@ -207,19 +211,22 @@ fn no_node_refuses_sudo_twice_in_one_command() {
         })
     };
 
-    let Some(terminal) = Terminal::open(&kup, (100, 50), &format!("kup plan who.kup {OPTIONS}")) else {
-        return;
+    let typed = |passwords: [&str; 2], exit: &str| {
+        let terminal = Terminal::open(&kup, (100, 50), &format!("kup plan who.kup {OPTIONS}"))?;
+        let prompt = "sudo password for the nodes:";
+        let mut screen = String::new();
+        for password in passwords {
+            terminal.shows(&format!("{screen}{prompt}"));
+            terminal.types(password);
+            screen += &format!("{prompt}\nsudo rejected the password, try again\n");
+        }
+        Some(terminal.shows(exit))
     };
-    let prompt = "sudo password for the nodes:";
-    let mut screen = String::new();
-    for password in ["bad1", "bad2", PASSWORD] {
-        terminal.shows(&format!("{screen}{prompt}"));
-        terminal.types(password);
-        screen += &format!("{prompt}\nsudo rejected the password, try again\n");
-    }
-    terminal.shows("exit 0");
-    assert_eq!(refusals(), [1, 1, 1]);
 
+    let Some(_) = typed(["bad1", "bad2"], "exit 8") else { return };
+    assert_eq!(refusals(), [1, 1, 1]);
+    typed(["bad1", PASSWORD], "exit 0");
+    assert_eq!(refusals(), [2, 2, 1]);
     kup.run(&format!("plan who.kup {OPTIONS}")).exits(8).says("sudo requires a password on w1\n");
-    assert_eq!(refusals(), [2, 1, 1]);
+    assert_eq!(refusals(), [3, 2, 1]);
 }
