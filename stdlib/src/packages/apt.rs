@@ -263,12 +263,11 @@ async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Packa
     };
     let mut content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output));
     // Some mirrors keep only a compressed index.
-    for ending in [".gz", ".xz"] {
-        if content.as_ref().is_err_and(is_missing)
-            && let Ok(found) = download(host, &format!("{from}{ending}"), &format!("{file}{ending}")).await?
-        {
-            content = Ok(found);
-        }
+    if content.as_ref().is_err_and(is_missing) {
+        let compressed =
+            async |ending| download(host, &format!("{from}{ending}"), &format!("{file}{ending}")).await;
+        let (gz, xz) = futures::join!(compressed(".gz"), compressed(".xz"));
+        content = gz?.or(xz?).or(content);
     }
 
     // One index has the packages of all architectures.

@@ -140,14 +140,20 @@ async fn versions_on(
     // Without a minor version in its URL, one repository serves them all.
     let is_shared = base.is_none() && own.as_ref().and_then(Repository::address).is_none();
 
-    let mut answers: Vec<Result<BTreeSet<Version>>> = Vec::new();
+    let read = async |minor: Minor| {
+        Ok(Installable::read(&packages, own.as_ref(), minor, base, None).await?.versions())
+    };
+    if is_shared && let Some(first) = minors.first() {
+        return Ok(vec![read(*first).await; minors.len()]);
+    }
+    // A download can take seconds, but dnf and zypper hold a lock.
+    if host.packages() == Some(PackageManager::Apt) {
+        return Ok(together(minors.iter().map(|minor| read(*minor)).collect()).await);
+    }
+
+    let mut answers = Vec::new();
     for minor in minors {
-        answers.push(match answers.first().filter(|_| is_shared) {
-            Some(first) => first.clone(),
-            None => {
-                Installable::read(&packages, own.as_ref(), *minor, base, None).await.map(|all| all.versions())
-            }
-        });
+        answers.push(read(*minor).await);
     }
     Ok(answers)
 }
