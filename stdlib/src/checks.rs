@@ -1,9 +1,14 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Failure, Finding, Note};
 use futures::future::BoxFuture;
+use runtime::action::{Action, Arguments, Check, Context, Progress, Verb, verb};
 
-use crate::basics::*;
 use crate::finding;
+use crate::verb::Result;
 
 /// The maximum number of pods or workloads that a message names.
 pub(crate) const MOST_NAMED: usize = 5;

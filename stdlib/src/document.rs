@@ -4,11 +4,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use engine::problem::Failure;
+use runtime::action::Context;
 use runtime::file;
 use runtime::yaml::{self, Dialect};
+use serde_json::Value as Json;
 
-use crate::basics::*;
 use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// The maximum size of a file in bytes. The largest manifest that a project publishes is a fifth of this.
 const SIZE: usize = 64 << 20;

@@ -1,10 +1,13 @@
 //! Converts the handle of a step from a struct to a value for the journal, and back. A later version of kup must continue the step,
 //! so the name of a field never changes, and each struct has `#[serde(default)]`.
 
+use dsl::value::Value;
+use engine::problem::Failure;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value as Json, json};
 
-use crate::basics::{Failure, Json, Result, Value, json};
+use crate::verb::Result;
 
 /// Returns the handle with the fields of a struct.
 pub fn write(fields: &impl Serialize) -> Value {
@@ -74,8 +77,10 @@ pub(crate) fn to_json(value: &Value) -> Json {
 
 #[cfg(test)]
 mod tests {
+    use serde::Deserialize;
+
     use super::*;
-    use crate::basics::{Deserialize, record};
+    use crate::verb::record;
 
     #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
     #[serde(default)]

@@ -48,7 +48,6 @@ pub mod workload;
 // Access to the API, to hosts and to the arguments of a step.
 pub mod api;
 pub mod args;
-mod basics;
 pub mod checks;
 mod dated_table;
 pub mod document;

@@ -1,14 +1,17 @@
 //! Checks that kup can become root on the nodes where a plan needs it, before the run starts.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dsl::program::is_node_param;
-use dsl::value::LOCAL;
+use dsl::value::{LOCAL, Value};
+use engine::inventory::{Inventory, Node};
 use engine::law::{is_server, takes_server_away};
 use engine::plan::{Plan, Step};
-use runtime::port::{Ports, ShellError};
+use engine::problem::Failure;
+use runtime::port::{Command, Ports, ShellError};
 
-use crate::verb::*;
+use crate::host::failure;
 
 /// The timeout of sudo. It is long because PAM may wait for a second factor.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -11,7 +11,10 @@ use pest::pratt_parser::{Assoc, Op as PrattOp, PrattParser};
 
 use super::foreign_syntax::{NO_TEMPLATES, in_interpolation, is_name};
 use super::{Grammar, Rule, part_starts, syntax_error};
-use crate::ast::*;
+use crate::ast::{
+    Arg, At, Block, Claim, Clause, Each, Expr, ExprKind, File, If, Item, Named, Op, Param, Policy,
+    PolicyKind, Step, Stmt, Task, TaskBody, Type, TypeKind, Undo,
+};
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{is_version, plain_line_ends, unindented_lines};
 use crate::messages::Problem;

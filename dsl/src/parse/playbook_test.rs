@@ -4,7 +4,7 @@ use pest::iterators::{Pair, Pairs};
 
 use super::ast_builder::{Builder, next};
 use super::{Rule, syntax_error};
-use crate::ast::*;
+use crate::ast::{Answer, Block, Expect, NodeEvent, StepSelector, Test, TestCluster, TestLines};
 
 impl Builder<'_> {
     /// Builds a test from its name and its block.

@@ -6,7 +6,16 @@
 
 use std::collections::BTreeSet;
 
+use async_trait::async_trait;
+use dsl::value::Version;
+use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::Node;
+use runtime::action::Context;
+use serde_json::Value as Json;
+use stdlib::checks::{Findings, nameless};
+use stdlib::release::skew::lag;
+use stdlib::verb::Result;
+use stdlib::{api, args};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
@@ -16,8 +25,6 @@ use crate::managed::{
 use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
 use crate::{other_nodes, owner};
-use stdlib::release::skew::lag;
-use stdlib::verb::*;
 
 /// `aks upgrade control plane` and `aks upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

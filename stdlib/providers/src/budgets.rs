@@ -3,9 +3,10 @@
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
-
+use runtime::action::Context;
+use stdlib::api;
 use stdlib::preflight::selects;
-use stdlib::verb::*;
+use stdlib::verb::Result;
 
 /// Names a pod on some nodes whose budget allows no eviction, and a pod of this budget that is not ready. The text continues a
 /// message. It is empty if there is no such budget.

@@ -5,17 +5,29 @@
 //! With `rollback_window`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
 //! <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
 
+use async_trait::async_trait;
+use dsl::value::{Minor, Value, Version};
+use engine::inventory::Node;
+use engine::problem::{Failure, Note};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use serde_json::Value as Json;
+use stdlib::api;
+use stdlib::args::{self, EksNodeGroupArgs, Force, VerbArgs};
+use stdlib::checks::{Findings, nameless};
+use stdlib::host::background;
+use stdlib::release::skew::lag;
+use stdlib::verb::{Result, first_of};
+
 use crate::budgets::protected_pod;
 use crate::managed::{
     Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
     warn_of_unknown_offer, way_back,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
-use crate::other_nodes::Owner;
+use crate::other_nodes::{self, Owner};
 use crate::same_cluster::{self, ProviderCluster};
-use crate::{eks_addons, other_nodes, owner};
-use stdlib::release::skew::lag;
-use stdlib::verb::*;
+use crate::{eks_addons, owner};
 
 /// <https://docs.aws.amazon.com/eks/latest/userguide/eks-ami-deprecation-faqs.html>
 const LAST_WITH_AMAZON_LINUX_2: Minor = Minor { major: 1, minor: 32 };
@@ -407,11 +419,13 @@ impl NodeGroups for Part {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::managed::Upgrade;
     use engine::problem::Class;
     use fixtures::fixture::{Fixture, perform};
     use runtime::action::{Action, Progress};
+    use stdlib::verb::record;
+
+    use super::*;
+    use crate::managed::Upgrade;
 
     const DESCRIBE: &str = "aws eks describe-cluster --name prod --output json";
     const LIST: &str = "aws eks list-updates --name prod --output json";

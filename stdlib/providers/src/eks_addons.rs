@@ -1,12 +1,20 @@
 //! The add-ons that EKS manages. Each minor release has a default release of each add-on.
 //! <https://docs.aws.amazon.com/eks/latest/userguide/updating-an-add-on.html>
 
+use async_trait::async_trait;
+use dsl::value::Minor;
+use engine::problem::Failure;
+use runtime::action::Context;
+use serde_json::Value as Json;
+use stdlib::args;
+use stdlib::checks::{Findings, nameless};
+use stdlib::packages::numbers;
+use stdlib::verb::Result;
+
 use crate::eks::{Part, target};
 use crate::managed::{PartVersions, ask, items, text};
 use crate::node_groups::named_in_leave;
 use crate::one_by_one::Several;
-use stdlib::packages::numbers;
-use stdlib::verb::*;
 
 /// The add-ons that each cluster has, unless it uses Auto Mode. `eks.kup` has a step for each.
 const BASIC: [&str; 3] = ["vpc-cni", "kube-proxy", "coredns"];
@@ -168,11 +176,13 @@ impl Several for Others {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use fixtures::fixture::{Fixture, perform};
+    use runtime::action::{Action, Check};
     use serde_json::json;
 
     use super::*;
     use crate::one_by_one::OneByOne;
-    use fixtures::fixture::{Fixture, perform};
 
     const EBS: &str = "aws-ebs-csi-driver";
 

@@ -5,7 +5,15 @@
 //! With `emulate=true`, GKE upgrades the control plane in two steps. After the first one, it behaves like the old minor version, and
 //! the undo can restore the old version. The next upgrade without `emulate` is the second step. After 7 days, GKE does it itself.
 
+use async_trait::async_trait;
+use dsl::value::{Minor, Version};
+use engine::problem::{Failure, Note};
 use k8s_openapi::jiff::Timestamp;
+use runtime::action::Context;
+use serde_json::Value as Json;
+use stdlib::args;
+use stdlib::checks::{Findings, nameless};
+use stdlib::verb::{Result, first_of};
 
 use crate::managed::{
     self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
@@ -14,7 +22,6 @@ use crate::managed::{
 use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
 use crate::{other_nodes, owner};
-use stdlib::verb::*;
 
 /// `gke upgrade control plane` and `gke upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -398,11 +405,13 @@ impl NodeGroups for Part {
 mod tests {
     use std::sync::Arc;
 
-    use super::*;
-    use crate::managed::Upgrade;
     use dsl::value::Value;
     use fixtures::fixture::{Fixture, perform};
+    use runtime::action::Action;
     use serde_json::json;
+
+    use super::*;
+    use crate::managed::Upgrade;
 
     const DESCRIBE: &str = "gcloud container clusters describe prod --location eu --format=json";
     const LIST: &str = "gcloud container operations list --location eu --filter=status!=DONE --format=json";

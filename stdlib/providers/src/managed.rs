@@ -8,9 +8,19 @@
 
 use std::fmt::Display;
 use std::str::FromStr;
+use std::time::Duration;
 
-use serde::Serialize;
-use stdlib::verb::*;
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::{Failure, Note};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use stdlib::checks::{Findings, nameless};
+use stdlib::host::{Host, failure};
+use stdlib::verb::{Result, done, needs_with, pending};
+use stdlib::{args, handle};
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
 const POLL_INTERVAL: Duration = Duration::from_secs(20);

@@ -3,12 +3,19 @@
 
 use std::collections::BTreeSet;
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::Node;
+use runtime::action::Context;
+use serde_json::Value as Json;
+use stdlib::checks::{Findings, nameless};
+use stdlib::verb::{Result, count};
+use stdlib::{api, args};
 
 use crate::managed::{Managed, PartVersions};
 use crate::one_by_one::Several;
 use crate::{other_nodes, owner};
-use stdlib::verb::*;
 
 const HINT: &str = "run the playbook again to upgrade the rest";
 
@@ -173,11 +180,13 @@ pub(crate) fn is_older(cx: &Context, kubelet: &Version) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use fixtures::fixture::{Fixture, perform};
+    use runtime::action::{Action, Check};
+    use serde_json::json;
+
     use super::*;
     use crate::aks::Part;
     use crate::one_by_one::OneByOne;
-    use fixtures::fixture::{Fixture, perform};
-    use serde_json::json;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";
 

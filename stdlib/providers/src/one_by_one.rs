@@ -3,10 +3,14 @@
 
 use std::sync::Arc;
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
+use stdlib::handle;
+use stdlib::verb::{Result, done, needs_with};
 
 use crate::managed::{self, Managed, PartVersions, Upgrade};
-use stdlib::verb::*;
 
 /// The parts that such a step upgrades.
 #[async_trait]

@@ -2,9 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::node_groups::{NodeGroups, is_older};
+use engine::inventory::Node;
+use engine::problem::Finding;
+use runtime::action::Context;
+use stdlib::checks::{Findings, nameless};
 use stdlib::finding::OLD_NODES;
-use stdlib::verb::*;
+use stdlib::verb::{count, first_of};
+
+use crate::node_groups::{NodeGroups, is_older};
 
 /// How many nodes a warning names.
 const MOST_NAMED: usize = 5;
@@ -79,9 +84,11 @@ pub(crate) fn warn_of_old_ones(nodes: &[String], findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use fixtures::fixture::Fixture;
+
     use super::*;
     use crate::eks::Part;
-    use fixtures::fixture::Fixture;
 
     fn warning(labels: &[(&str, &str)], kubelet: &str) -> String {
         let mut cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);

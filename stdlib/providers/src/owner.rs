@@ -1,8 +1,9 @@
 //! Finds the tool that has created a managed cluster, by the tags of the cluster. Such a tool keeps the version in its own files,
 //! and asks the provider for it again.
 
+use serde_json::Value as Json;
+use stdlib::checks::Findings;
 use stdlib::finding::OTHER_TOOL;
-use stdlib::verb::*;
 
 /// A word in the name or the value of a tag, the tool that it stands for, and the place of the version there. eksctl creates stacks
 /// of CloudFormation, so it comes first.

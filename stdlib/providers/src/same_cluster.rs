@@ -10,10 +10,13 @@
 use std::collections::BTreeSet;
 
 use base64::Engine;
+use dsl::value::Minor;
 use k8s_openapi::api::core::v1::ConfigMap;
-
+use runtime::action::Context;
+use stdlib::api;
+use stdlib::checks::Findings;
 use stdlib::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
-use stdlib::verb::*;
+use stdlib::verb::Result;
 
 /// The label with the resource group of a node on AKS. A label value has at most 63 characters.
 const AKS_CLUSTER: &str = "kubernetes.azure.com/cluster";

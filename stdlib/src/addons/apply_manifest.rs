@@ -8,15 +8,24 @@
 //! ```
 //! <https://kubernetes.io/docs/reference/using-api/server-side-apply/>
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Failure, Remedy};
 use kube::api::{Api, DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
-use serde_json::Map;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::preview::Preview;
+use serde_json::{Map, Value as Json, json};
 
 use crate::addons::field_diff::{changes, listing};
 use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
 use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
 use crate::addons::wait_rollout;
-use crate::api::LAST_APPLIED;
-use crate::verb::*;
+use crate::api::{self, LAST_APPLIED};
+use crate::args;
+use crate::verb::{Problem, Result, done, first_of, needs_with, pending, read_text, read_texts, record};
 
 /// How often kup checks whether definitions are established.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

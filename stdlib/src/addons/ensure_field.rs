@@ -1,10 +1,19 @@
 //! `ensure label`, `ensure annotation` and `ensure field`: one value in an object of the cluster.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Class, Failure, Remedy};
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::failed_read::if_available;
+use runtime::preview::Preview;
+use serde_json::{Value as Json, json};
 
 use super::field_diff::listing;
 use super::manifest::{ApiLookup, ObjectName};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with, read_text};
+use crate::{api, args, document};
 
 /// The APIs in which kup looks for a kind, unless the step names one.
 const USUAL_APIS: [&str; 8] = [

@@ -1,7 +1,15 @@
 //! Reads a Helm release: its history, its values and its rendered manifest. kup uses the `helm` of
 //! the local machine, with the same user and kubeconfig as kup.
 
-use crate::verb::*;
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::port::{Command, Output};
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use crate::args;
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// A revision of a release, as `helm history` prints it.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]

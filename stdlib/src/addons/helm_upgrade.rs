@@ -1,11 +1,18 @@
 //! `helm upgrade`: upgrades a release to a version of its chart. kup checks the release history first, so a run that
 //! was interrupted does not upgrade it twice. If Helm was interrupted and left a pending revision, kup reports it.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
 use engine::local_path;
+use engine::problem::Failure;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use serde_json::Value as Json;
 
 use crate::addons::helm::{self, Revision};
 use crate::addons::wait_rollout::{self, WaitRollout};
-use crate::verb::*;
+use crate::verb::{Problem, Result, done, needs_with, number, record};
+use crate::{args, document};
 
 pub(crate) struct HelmUpgrade;
 

@@ -5,12 +5,15 @@ use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use engine::problem::Failure;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIResource;
 use kube::api::{Api, ApiResource, DynamicObject};
 use kube::core::GroupVersionKind;
-use serde_json::Map;
+use runtime::action::Context;
+use serde_json::{Map, Value as Json};
 
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args, document};
 
 /// The kind of CRDs.
 pub(crate) const DEFINITION: &str = "CustomResourceDefinition";

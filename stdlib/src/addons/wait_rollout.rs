@@ -1,12 +1,19 @@
 //! `wait rollout`, `wait manifest` and `wait release`: wait until the rollout of workloads is complete. The workloads come from the step,
 //! from a file, or from a Helm release. If there is no progress for some time, the message names a pod that is not Ready, with the cause.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Class, Failure, Reason};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 use kube::core::{Selector, SelectorExt};
-use serde::Serialize;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
 
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
@@ -15,7 +22,8 @@ use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready;
 use crate::health::rollout;
-use crate::verb::*;
+use crate::verb::{Problem, Result, needs, pending};
+use crate::{api, args, handle};
 
 /// How often the workloads are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);

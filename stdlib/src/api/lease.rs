@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
+use engine::problem::Failure;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::{SYSTEM, call, find, find_in, unless};
-use crate::basics::*;
+use crate::verb::Result;
 
 const LEASE: &str = "kup-unfinished";
 

@@ -12,7 +12,7 @@ use kube::core::ObjectList;
 use serde::de::IgnoredAny;
 
 use super::{Kind, Listed, NOT_STATIC, PAGE, STATIC, SYSTEM, call, next_page, page, unreadable};
-use crate::basics::*;
+use crate::verb::Result;
 
 /// The maximum size of a kept answer in bytes. Each thread keeps its own answers, and large clusters have very long ones.
 const KEPT_SIZE: usize = 256 << 10;

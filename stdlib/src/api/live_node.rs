@@ -9,11 +9,11 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
-use serde::Deserializer;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 
 use super::{Last, PAGE, call, find, list_again, part};
-use crate::basics::*;
+use crate::verb::Result;
 
 pub(crate) use engine::applications::NO_TRAFFIC;
 

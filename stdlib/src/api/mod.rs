@@ -1,6 +1,9 @@
 //! Calls the Kubernetes API. Every call has a timeout. [`failure`] is the only place
 //! that decides which API errors are transient.
 
+use std::time::Duration;
+
+use engine::problem::{Class, Culprit, Failure};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -10,10 +13,12 @@ use kube::api::{Api, GetParams, ListParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::core::{ListMeta, ObjectList, Request};
 use runtime::port::Ports;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
 
-use crate::basics::*;
+use crate::verb::Result;
 
 pub(crate) mod errors;
 mod fields;
@@ -23,7 +28,12 @@ mod live_node;
 mod pod;
 mod view;
 
-pub use fields::*;
+pub(crate) use self::fields::{
+    LAST_APPLIED, MIRROR, TEST_POD, annotation, command_words, component, condition, controller, has_ended,
+    image_version, images_of, is_controller, is_cordoned, is_finished, is_node_ready, is_owned_by, is_static,
+    namespace, node_name, pod_count, registry_of, statuses, tag, without_tag,
+};
+pub use self::fields::{budget_selector, full_name, is_ready, kubelet_version, label, name};
 pub use lists::daemon_sets;
 pub(crate) use lists::{Last, Source, list_again, list_pods, other_system_pods, pods_of, static_pods};
 pub use live_node::{LiveNode, live_node};

@@ -2,14 +2,17 @@
 //! so the texts stay in the answer, and the long parts are parsed only by a reader that needs them.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use engine::workload_history::ExitKind;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
+use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use crate::basics::*;
+use crate::verb::duration_value;
 
 /// The reasons of a container that waits, although nothing is wrong.
 const USUAL_WAITS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
@@ -249,6 +252,8 @@ impl Condition<'_> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

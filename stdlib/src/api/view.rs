@@ -10,10 +10,10 @@ use kube::api::ListParams;
 use kube::client::Body;
 use kube::core::ListMeta;
 use runtime::port::Ports;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{PAGE, PodObject, next_page, page, raw};
-use crate::basics::*;
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/pods";
@@ -198,6 +198,7 @@ mod tests {
     use crate::api::{self, Source};
     use crate::testing::Cluster;
     use crate::testing::fixture::Fixture;
+    use crate::verb::Result;
 
     fn cluster() -> (Cluster, View) {
         let cluster = Cluster::new();

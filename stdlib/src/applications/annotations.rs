@@ -1,7 +1,7 @@
 //! Reads the annotations with which the owner of a workload tells kup how to treat it. Tools write their values in several ways,
 //! such as `False` or `no`. The owner does not see the plan, so a plan names each annotation that has no effect.
 
-use crate::verb::*;
+use serde_json::Value as Json;
 
 /// The annotation of a workload or a pod for which kup never waits.
 pub(crate) const HEALTH: &str = "kup.dev/health";

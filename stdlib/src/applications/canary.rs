@@ -1,14 +1,20 @@
 //! Chooses the pods that a soak may move back to a canary node, and waits for their replacements.
 
-use engine::soak::ChosenPod;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use super::controller::{self, Controller, Found};
+use engine::problem::Failure;
+use engine::soak::ChosenPod;
+use runtime::applications::OnWait;
+
+use super::controller::{self, Controller, Found, parts};
 use super::health::crashes::refuse_crashes;
 use super::health::evidence::watched_evidence;
-use super::prelude::*;
 use super::wait::obstacle::first_shortage;
 use super::wait::{Readiness, stale_cache, wait_until_ready};
-use super::watch::PodState;
+use super::watch::reads::Moment;
+use super::watch::{PodState, Watch};
+use crate::verb::Result;
 
 /// The volume types whose data does not outlive a pod.
 const STATELESS_VOLUMES: [&str; 6] = ["configMap", "secret", "projected", "downwardAPI", "emptyDir", "image"];

@@ -1,9 +1,14 @@
 //! Reads what the controller of a workload wants. kup does this before it takes the first pod, and again while pods are missing.
 
+use std::time::Duration;
+
 use kube::api::ListParams;
+use runtime::failed_read::OrLog;
+use serde_json::Value as Json;
 
 use super::annotations::{self, HEALTH};
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// The controller of a workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,10 @@
 //! Measures the downtime of a run: sends a request to the API and to each URL once a second, and follows the number of ready
 //! pods of each workload. Only the changes go into the journal.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use engine::applications::Settings;
 use engine::event::Event;
@@ -10,12 +13,18 @@ use engine::workload_history::Cause;
 use kube::client::Body;
 use runtime::applications::Observation;
 use runtime::credentials::mask;
+use runtime::port::Command;
 use runtime::session::Session;
 
 use super::health::attribution::unrelated;
 use super::health::history::Recorder;
-use super::prelude::*;
+use super::watch::pod_cache::{Role, WorkloadId};
+use super::watch::reads::Moment;
+use super::watch::state::State;
+use super::watch::{Watch, lock};
 use crate::health::address;
+use crate::host::Host;
+use crate::verb::duration_value;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

@@ -3,16 +3,22 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use engine::harm::{Reading, WORKLOADS};
+use engine::problem::Failure;
 use futures::AsyncBufReadExt;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
+use serde::Deserialize;
 
 use super::downtime::Downtime;
 use super::health::history::Recorder;
-use super::prelude::*;
-use crate::api::PodObject;
+use super::watch::Watch;
+use super::watch::state::CacheStatus;
+use crate::api::{self, PodObject};
+use crate::verb::Result;
 
 const PATH: &str = "/api/v1/pods";
 

@@ -4,7 +4,6 @@
 //! ```text
 //! rules.rs         the decisions as pure functions, shared with the forecast
 //! watch/           the pod cache, each node's state before its drain, and the run's outages
-//! prelude.rs       the names that all later parts use
 //! admission/       dry runs of replacement pods
 //! wait/            the loop that waits, explains and gives up
 //! health/          whether a workload has regressed, and whether the run is at fault
@@ -31,7 +30,6 @@ mod informer;
 mod load_balancers;
 pub(crate) mod placement;
 pub(crate) mod pre_cordon;
-mod prelude;
 pub(crate) mod recovery;
 pub(crate) mod rules;
 pub(crate) mod wait;
@@ -40,11 +38,12 @@ mod watch;
 use std::any::Any;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use engine::event::Event;
 use engine::plan::StepId;
+use runtime::action::Context;
 use runtime::applications::{Applications, OnWait, WatchedRun};
 
-pub(crate) use self::controller::{Controller, lacks_surge, title};
 use self::downtime::Downtime;
 use self::eviction::Evictions;
 use self::gates::Gates;
@@ -56,10 +55,12 @@ use self::pre_cordon::preemption::Foresee;
 use self::pre_cordon::reservation::least_blocked;
 use self::recovery::check_recovery;
 use self::wait::wait_until_ready;
+use crate::scheduling::attachments::Attachments;
+use crate::verb::Result;
+
+pub(crate) use self::controller::{Controller, lacks_surge, title};
 pub(crate) use self::watch::pod_cache::SETTLE;
 pub(crate) use self::watch::{PodState, Watch};
-use crate::scheduling::attachments::Attachments;
-use crate::verb::*;
 
 /// What the drains and waits of one process share.
 pub(crate) struct Drains {

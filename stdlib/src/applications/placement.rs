@@ -1,15 +1,22 @@
 //! Finds the workloads whose pods no other node can take, so that a drain does not wait for a replacement that cannot start.
 
+use std::collections::BTreeMap;
+
+use engine::applications::Count;
+use engine::problem::{Advice, Culprit, Failure, Remedy};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
 
-use crate::api::Source;
+use super::controller::title;
+use super::watch::Watch;
+use crate::api::{self, Source};
 use crate::applications::health::evidence::counts;
-use crate::applications::prelude::*;
 use crate::checks::MOST_NAMED;
 use crate::health;
 use crate::scheduling::cordon::CORDONED;
 use crate::scheduling::volumes::Volumes;
+use crate::verb::{Result, first_of};
 
 /// Pods, each with its workload.
 type Placed = Vec<(String, Pod)>;
@@ -194,6 +201,8 @@ pub(crate) fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failur
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

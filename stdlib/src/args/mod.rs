@@ -7,12 +7,23 @@ mod typed;
 pub(crate) mod verbs;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use dsl::value::{Minor, Value, Version};
 use engine::local_path;
+use engine::problem::Failure;
+use runtime::action::Context;
+
+use crate::verb::Result;
 
 pub use self::typed::{ArgsStruct, VerbArgs, verify};
-pub use self::verbs::*;
-use crate::basics::*;
+pub use self::verbs::{
+    ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs, Force,
+    HealthScope, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs, KubeletRestartArgs,
+    LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, Permission, RancherSnapshotArgs, RebootArgs,
+    RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs, UpgradeRange, VersionSkewArgs,
+    WaitHealthyArgs, snapshot_directory,
+};
 
 fn wrong(name: &str, wanted: &str) -> Failure {
     Failure::last(format!("the argument `{name}` is not {wanted}"))

@@ -2,15 +2,21 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
+use dsl::value::Value;
 use engine::plan::{Plan, Step};
+use engine::problem::Failure;
+use runtime::action::{Arguments, Context};
+use runtime::failed_read::OrLog;
 use serde::Serialize;
 use serde::de::value::MapDeserializer;
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
+use serde_json::{Value as Json, json};
 
 use super::verbs::ARGS_STRUCTS;
-use crate::basics::*;
 use crate::handle;
+use crate::verb::Result;
 
 /// A struct whose fields are parameters of a verb.
 pub trait VerbArgs: DeserializeOwned {

@@ -3,12 +3,13 @@
 //! A field has a default if older plans lack the argument. The default is what these plans did, and can differ from the header's.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use dsl::value::Version;
 use engine::plan::{Plan, Step, StepId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::typed::{ArgsStruct, VerbArgs};
-use crate::basics::{Deserialize, Duration, Version};
 
 /// All structs of this file.
 pub const ARGS_STRUCTS: &[ArgsStruct] = &[

@@ -4,13 +4,20 @@
 
 use std::collections::BTreeSet;
 
+use engine::inventory::Node;
+use engine::problem::{Failure, Note};
+use runtime::action::Context;
+use runtime::port::Command;
+
 use crate::binaries::load_balancer;
+use crate::checks::{Findings, nameless};
 use crate::components::component::{SERVER, others, path_of, release, state, units};
 use crate::finding::REMOVED_FLAG;
-use crate::host::{binary, try_together};
+use crate::host::{Host, binary, failure, try_together};
 use crate::inventory::server_addresses;
 use crate::release::removed_flags;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args};
 
 const SERVERS: &str = "in a hosts file, set `roles = [\"control-plane\"]` on exactly the hosts that run \
     this cluster's API servers, and pass the file with `--hosts FILE`; see `kup doc hosts`";

@@ -1,12 +1,21 @@
 //! `install binaries`: installs the binaries of a release on a node that was set up without packages. They
 //! only run after their systemd units are restarted. `undo` restores the old binaries and restarts the units.
 
-use indexmap::IndexMap;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::{Failure, Reason};
+use indexmap::IndexMap;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+
+use crate::args;
 use crate::binaries::load_balancer;
 use crate::components::component::{TOOL, health_problem, named, path_of, release, state};
 use crate::host::binary::{self, Binary, version_of};
-use crate::verb::*;
+use crate::host::{Host, background, failure};
+use crate::verb::{Result, done, needs_with};
 
 /// How often and how many times `undo` checks whether a unit is healthy.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -121,6 +130,8 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

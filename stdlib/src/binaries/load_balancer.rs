@@ -4,11 +4,18 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::time::Duration;
 
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+
+use crate::args::{RestartComponentArgs, VerbArgs};
 use crate::components::component::{SERVER, State, server_port};
+use crate::host::Host;
 use crate::node::service::firewall::{self, Rule};
 use crate::node::service::others;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// With this flag, a server that ends fails its health check, and still answers for this time. It needs no help.
 /// <https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/>
@@ -92,6 +99,7 @@ pub(super) async fn come_back(cx: &Context, host: &Host, component: &str) -> Res
 mod tests {
     use std::sync::Arc;
 
+    use dsl::value::Value;
     use engine::inventory::Node;
 
     use super::*;

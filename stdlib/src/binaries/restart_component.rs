@@ -1,12 +1,21 @@
 //! `restart component`: restarts the systemd unit of a component, and waits until its process runs
 //! the installed binary and its health endpoint reports success.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Class, Failure};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+
+use crate::args;
 use crate::binaries::load_balancer;
 use crate::components::component::{health_problem, named, path_of, state};
 use crate::host::binary::version_of;
 use crate::host::unit_log::with_journal;
-use crate::host::{freshness, systemd};
-use crate::verb::*;
+use crate::host::{Host, failure, freshness, systemd};
+use crate::verb::{Result, needs, next_poll, number, pending, read_number};
 
 /// How often the component is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,15 +3,19 @@
 //! The copies stay on the host, because a journal must not contain them. A note there has the state of each file before and after
 //! the step. kup writes it after the copies and before the change. It outlasts the copies, so an expired backup is reported.
 
+use engine::problem::{Advice, Failure, Remedy};
 use engine::text::shell_word;
-use serde::Serialize;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::step_warnings::warn_in_step;
+use serde::{Deserialize, Serialize};
 
 use crate::commands::file::{self, File, beside};
 use crate::commands::file_states::{self, GLOB, State, States, differences};
 use crate::commands::own_edits::OwnEdits;
 use crate::commands::{backup_directory, host_notes};
-use crate::host::FOLDER;
-use crate::verb::*;
+use crate::host::{FOLDER, Host};
+use crate::verb::{Result, first_of};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Backup {

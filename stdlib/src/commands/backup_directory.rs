@@ -5,13 +5,18 @@
 //! undone/STEP-N/PATH   a file that an undo removed or replaced; never expires, because it may be the only copy of a key
 //! ```
 
+use std::time::Duration;
+
+use engine::problem::Failure;
 use jiff::Timestamp;
+use runtime::action::Context;
 use runtime::journal::start_of;
+use runtime::port::Command;
 
 use crate::commands::{file, host_notes, pending_changes};
-use crate::host::FOLDER;
+use crate::host::{FOLDER, Host};
 use crate::leftovers::on_host;
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
 
 const BACKUPS: &str = "/var/lib/kup/backups";
 

@@ -3,11 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
 use regex::bytes::Regex;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::preview::Preview;
 
+use crate::args;
 use crate::commands::file::{self, Attributes, File};
 use crate::commands::replace_file::{self, Content};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
 
 pub(super) struct EnsureLine;
 

@@ -1,9 +1,12 @@
 //! A file of the user on a host.
 
+use engine::problem::Failure;
+use runtime::action::Context;
 use runtime::local_files::MAX_IN_MEMORY;
+use runtime::port::Command;
 
-use crate::host::hash;
-use crate::verb::*;
+use crate::host::{Host, background, failure, hash};
+use crate::verb::Result;
 
 /// The format for `stat`: the mode, the user and the group by their numbers, then by their names, the size and the type.
 const FORMAT: &str = "%a|%u|%g|%U|%G|%s|%F";

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use engine::problem::Failure;
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
 
+use crate::host::{Host, failure};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The prefix that makes a path a pattern of the shell.
 pub(super) const GLOB: &str = "glob:";

@@ -1,10 +1,12 @@
 //! The files in which a run records on a host what its steps have done there.
 
+use engine::problem::Failure;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
-use crate::host::FOLDER;
-use crate::verb::*;
+use crate::host::{FOLDER, Host};
+use crate::verb::Result;
 
 pub(super) fn path(host: &Host, name: &str) -> String {
     // On the local machine, kup may run without root.

@@ -1,10 +1,15 @@
 //! The files that a command `keeps`, and `restore kept files`, which is its undo.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
 use crate::commands::backup::Backup;
 use crate::commands::file_states::{self, GLOB};
 use crate::commands::{file, host_notes};
-use crate::host::hash;
-use crate::verb::*;
+use crate::host::{Host, hash};
+use crate::verb::{Result, done, needs, read_texts};
 
 /// The most files that one command can keep. `keeps` is for configuration, and a copy of a data directory could fill the disk.
 const MAX_FILES: usize = 1000;

@@ -1,9 +1,12 @@
 //! Commands, scripts, files, services and conditions of the user, and steps that wait. The verbs are declared in `run.kup`.
 
+use runtime::action::{Context, Verb, verb};
+use runtime::port::Command;
+
 use crate::addons::ensure_field::Ensure;
 use crate::checks::api_check;
+use crate::host::Host;
 use crate::packages::ensure::EnsurePackages;
-use crate::verb::*;
 
 mod backup;
 mod backup_directory;

@@ -6,11 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
+use runtime::action::Context;
+use serde::{Deserialize, Serialize};
 
 use crate::commands::file_states::{self, State, States};
 use crate::commands::host_notes;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct OwnEdits {

@@ -1,16 +1,19 @@
 //! Stores the records of pending changes: in a file on the changed host, or else in an annotation of the Lease. Without a cluster,
 //! a local change has no record.
 
+use async_trait::async_trait;
+use dsl::value::Value;
 use engine::check::UnfinishedChange;
-use runtime::action::{PendingChange, PendingChanges};
+use engine::inventory::Node;
+use runtime::action::{Context, PendingChange, PendingChanges};
 use runtime::session::Session;
 
 use crate::api::lease;
 use crate::commands::backup::Backup;
 use crate::commands::{file, kept_files, replace_file};
-use crate::host::FOLDER;
+use crate::host::{FOLDER, Host};
 use crate::leftovers::on_host;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The prefix of a record's file name.
 pub(crate) const PREFIX: &str = "pending-";

@@ -1,7 +1,13 @@
 //! `read command`: runs a read-only command of the user.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
 use crate::commands::{reading_line, result};
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Result, needs};
 
 /// Runs the command with `sh`. The user promises that it changes nothing.
 pub(crate) struct ReadCommand;

@@ -1,11 +1,16 @@
 //! `read secret`: makes the output of a read-only command a secret. The journal has only the command, so each step that uses the
 //! secret runs it again.
 
-use dsl::value::{LOCAL, Secret};
+use async_trait::async_trait;
+use dsl::value::{LOCAL, Secret, Value};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
 
+use crate::args;
 use crate::commands::reading_line;
-use crate::host::hash;
-use crate::verb::*;
+use crate::host::{Host, hash};
+use crate::verb::{Result, needs};
 
 pub(super) struct ReadSecret;
 

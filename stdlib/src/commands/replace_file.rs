@@ -3,13 +3,18 @@
 
 use std::path::PathBuf;
 
-use runtime::preview::MAX_SIZE;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context};
+use runtime::failed_read::if_available;
+use runtime::preview::{MAX_SIZE, Preview};
 
+use crate::args;
 use crate::commands::backup::Backup;
 use crate::commands::file::{self, Attributes, File, backup_id, beside};
 use crate::commands::file_states;
-use crate::host::hash;
-use crate::verb::*;
+use crate::host::{Host, failure, hash};
+use crate::verb::{Result, read_texts, record, texts};
 
 /// The new content of a file.
 #[derive(Debug, PartialEq)]

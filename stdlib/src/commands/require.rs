@@ -1,6 +1,11 @@
 //! `require`: a condition of the author.
 
-use crate::verb::*;
+use engine::problem::{Failure, Note};
+use runtime::action::Context;
+
+use crate::args;
+use crate::host::failure;
+use crate::verb::Result;
 
 pub(super) async fn check(cx: &Context) -> Result<Note> {
     if args::is_true(cx, "condition") {

@@ -1,8 +1,14 @@
 //! The result of a command of the user: its whole output, or an error.
 
 use engine::plan::ResultUse;
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::port::Output;
+use runtime::step_warnings::warn_in_step;
 
-use crate::verb::*;
+use crate::args;
+use crate::host::failure;
+use crate::verb::Result;
 
 /// The largest result. Each one is stored in the journal, which can be a Secret.
 const LARGEST: usize = 256 * 1024;
@@ -83,6 +89,8 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::Fixture;
 

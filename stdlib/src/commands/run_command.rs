@@ -1,7 +1,13 @@
 //! `run command`: runs a command of the user.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
 use crate::commands::run_once;
-use crate::verb::*;
+use crate::host::{Host, background};
+use crate::verb::Result;
 
 /// Runs the command with `sh`.
 pub(crate) struct RunCommand;
@@ -32,6 +38,8 @@ impl Action for RunCommand {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

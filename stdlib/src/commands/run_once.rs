@@ -4,13 +4,18 @@
 //! file before the command runs, and it survives a reboot. If a command was started but its result is unknown, kup
 //! does not run it again, and the user decides: `kup retry` starts it again.
 
-use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
+use dsl::value::Value;
+use engine::problem::{Advice, Failure, Remedy};
+use runtime::action::{Check, Context, Progress};
+use runtime::failed_read::{OrLog, retried};
+use runtime::port::{Command, NOT_STARTED, OnceOutput, Output, STARTED, SUCCEEDED, ShellError};
 
+use crate::args;
 use crate::commands::own_edits::{Before, OwnEdits};
 use crate::commands::{host_notes, kept_files, read_secret, reading_line, result};
-use crate::host::background::Unit;
-use crate::host::{FOLDER, unit_log};
-use crate::verb::*;
+use crate::host::background::{self, Unit};
+use crate::host::{FOLDER, Host, failure, unit_log};
+use crate::verb::{Result, done, needs};
 
 const WHAT: &str = "the command";
 

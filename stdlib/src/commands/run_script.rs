@@ -1,7 +1,15 @@
 //! `run script`: runs a script from the folder of the playbook.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+
 use crate::commands::run_once;
-use crate::verb::*;
+use crate::host::{Host, background};
+use crate::verb::Result;
+use crate::{args, document};
 
 /// The shells that read the `\r` of a Windows line end as a part of the line. Other interpreters, such as Python, ignore it.
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];

@@ -1,12 +1,20 @@
 //! `ensure service` and `restart service`: a unit of systemd that the user names.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
 
 use crate::host::systemd::property;
 use crate::host::unit_log::with_journal;
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Result, done, needs, needs_with};
+use crate::{args, handle};
 
 /// How long a service must stay up after its start. systemd reports success as soon as the process exists.
 const SETTLE: Duration = Duration::from_secs(2);

@@ -1,10 +1,18 @@
 //! `soak`: waits for a fixed time. The handle contains the end of this time, so another process of kup waits only for the
 //! rest.
 
-use runtime::action::LONG_WAIT;
-use serde::Serialize;
+use std::time::Duration;
 
-use crate::verb::*;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::Failure;
+use runtime::action::{Action, Arguments, Check, Context, LONG_WAIT, Progress};
+use serde::{Deserialize, Serialize};
+
+use crate::args::{SoakArgs, VerbArgs};
+use crate::handle;
+use crate::verb::{Result, duration_value, needs, pending, timestamp};
 
 /// How often the clock is read. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);

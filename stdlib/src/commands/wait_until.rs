@@ -1,7 +1,17 @@
 //! `wait until`: repeats a read-only command of the user until it exits with 0.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Failure, Reason};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Output;
+
+use crate::args;
 use crate::commands::{reading_line, result};
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Result, needs, pending};
 
 /// The result that the step waits for.
 const WANTED: &str = "exit code 0";
@@ -54,6 +64,8 @@ fn reason(output: &Output) -> Reason {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Culprit;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

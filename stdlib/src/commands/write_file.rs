@@ -2,13 +2,20 @@
 
 use std::path::PathBuf;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
 use runtime::local_files::{self, MAX_COPY, MAX_IN_MEMORY};
+use runtime::preview::Preview;
 use runtime::secret::MASK;
 
 use crate::commands::file::{self, Attributes, File};
-use crate::commands::replace_file::Content;
-use crate::commands::{read_secret, replace_file, template};
-use crate::verb::*;
+use crate::commands::replace_file::{self, Content};
+use crate::commands::{read_secret, template};
+use crate::host::{Host, failure};
+use crate::verb::{Result, done, needs_with, read_text};
+use crate::{args, document};
 
 pub(crate) struct WriteFile;
 
@@ -215,11 +222,12 @@ fn owner(cx: &Context) -> Result<Option<(&str, &str)>> {
 
 #[cfg(test)]
 mod tests {
-    use runtime::port::Shell;
+    use runtime::port::{Command, Shell};
     use sim::{Cluster, Shape};
 
     use super::*;
     use crate::testing::fixture::Fixture;
+    use crate::verb::{record, texts};
 
     const PATH: &str = "/etc/app.conf";
 

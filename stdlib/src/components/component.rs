@@ -3,14 +3,19 @@
 
 use std::net::SocketAddr;
 
+use dsl::value::Version;
+use engine::problem::{Failure, Reason};
+use runtime::action::Context;
 use runtime::address::Address;
-use runtime::port::{Ports, ShellError};
+use runtime::failed_read::{OrLog, retried};
+use runtime::port::{Command, Output, Ports, ShellError};
 
+use crate::args;
 use crate::host::binary::{self, Binary, exec_path, of_unit};
 use crate::host::flags::Flags;
-use crate::host::is_away;
 use crate::host::systemd::{self, flags_of};
-use crate::verb::*;
+use crate::host::{Host, failure, is_away};
+use crate::verb::Result;
 
 /// A component with a health endpoint. Its binary has the same name.
 #[derive(Debug, PartialEq, Eq)]

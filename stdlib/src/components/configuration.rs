@@ -11,12 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use dsl::value::Version;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, Patch, PatchParams};
+use serde_json::{Value as Json, json};
 
-use crate::document::merge;
-use crate::host::{FOLDER, hash};
-use crate::verb::*;
+use crate::api;
+use crate::document::{self, merge};
+use crate::host::{FOLDER, Host, hash};
+use crate::verb::Result;
 
 /// The annotation with the configuration that the nodes used before kup changed it.
 pub(crate) const REFLECTED: &str = "kup.dev/reflected";

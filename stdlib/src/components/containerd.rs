@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::basics::*;
+use serde_json::Value as Json;
+
 use crate::document::leaves;
 
 /// The settings with a value, by their paths.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use dsl::value::Version;
+use engine::inventory::{Inventory, Node};
 use jiff::civil::Date;
+use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
-use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

@@ -1,16 +1,21 @@
 //! Finds the settings that the components of a node really use. `kubeadm/settings.toml` lists all places. A node that has its
 //! settings in the usual places costs one command.
 
+use engine::inventory::Node;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::ConfigMap;
+use runtime::action::Context;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
+use crate::api;
 use crate::dated_table::{DatedTable, table};
-use crate::document::merge;
+use crate::document::{self, merge};
 use crate::host::facts::{self, Facts, Query};
 use crate::host::flags::{self, Flags};
 use crate::host::quote::quoted_if_needed;
 use crate::host::{systemd, try_together};
-use crate::verb::*;
+use crate::verb::Result;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

@@ -1,7 +1,8 @@
 //! The flags that decide how an API server stops.
 
+use std::time::Duration;
+
 use crate::host::flags::Flags;
-use crate::verb::*;
 
 /// The server fails its health check and still answers for this time. HAProxy needs six seconds with its defaults.
 pub(crate) const DELAY: (&str, &str) = ("shutdown-delay-duration", "7s");

@@ -1,6 +1,6 @@
 //! Writes a configuration as YAML.
 
-use crate::verb::*;
+use serde_json::{Value as Json, json};
 
 /// Formats a document as YAML in block style, which is easy to read in a ConfigMap.
 pub(crate) fn yaml(value: &Json) -> String {

@@ -1,12 +1,16 @@
 //! The releases of a containerd or a crictl that are plain files. Each release has a folder next to the programs, such as
 //! `/usr/local/bin/.kup/containerd-2.3.4`. An installation and its undo both copy from such a folder.
 
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::port::Command;
+
 use super::installed::{CRICTL, Installed, release_of};
-use crate::host::binary;
 use crate::host::runtimes::TABLE;
+use crate::host::{Host, binary, failure};
 use crate::release::numbers;
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{args, scripts};
 
 /// The address of the releases without a mirror.
 pub(super) const GITHUB: &str = "https://github.com";

@@ -1,13 +1,16 @@
 //! Compares the cgroup driver of a kubelet with that of its runtime. With different ones, pods restart again and again, or do not
 //! start. <https://github.com/kubernetes/kubernetes/issues/105762>
 
+use dsl::value::Minor;
+
 use super::configuration;
 use super::releases::is_older;
+use crate::checks::Findings;
 use crate::components::settings::Kubelet;
 use crate::finding::CGROUPS;
 use crate::host::facts::{self, Facts, Query};
+use crate::host::failure;
 use crate::host::runtimes::{self, CONTAINERD, Runtime};
-use crate::verb::*;
 
 const SYSTEMD: &str = "systemd";
 const CGROUPFS: &str = "cgroupfs";

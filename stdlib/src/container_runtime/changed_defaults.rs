@@ -2,14 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use engine::inventory::Node;
+use engine::problem::Finding;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
+use runtime::action::Context;
+use serde_json::Value as Json;
 
 use super::installed::Installed;
 use super::releases::is_older;
+use crate::api;
+use crate::checks::Findings;
 use crate::finding::RUNTIME;
 use crate::host::facts::{self, Facts};
 use crate::host::runtimes::{CONTAINERD, Runtime};
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 use crate::workload::Workload;
 
 const REGISTRIES: &str = "/etc/containers/registries.conf";
@@ -144,6 +150,8 @@ pub(super) async fn warn(cx: &Context, defaults: &[ChangedDefault], findings: &m
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn pod(spec: Json) -> PodSpec {

@@ -1,12 +1,18 @@
 //! Judges the configuration of containerd: whether the installed release can start again, and whether a new one runs pods with it.
 
+use engine::inventory::Node;
+use engine::problem::Finding;
+use runtime::action::Context;
+use serde_json::Value as Json;
+
 use super::cgroup_driver;
 use super::releases::is_older;
+use crate::checks::Findings;
 use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
 use crate::host::facts::{self, Facts, Query};
 use crate::host::runtimes::{BrokenSetting, CONTAINERD, Runtime, TABLE};
-use crate::host::{binary, rancher, systemd};
-use crate::verb::*;
+use crate::host::{Host, binary, failure, rancher, systemd};
+use crate::verb::Result;
 
 /// The names of the CRI plugin in the configuration: in version 1, and since version 2.
 const CRI: [&str; 2] = ["cri", "io.containerd.grpc.v1.cri"];

@@ -1,17 +1,25 @@
 //! `download runtime` and `download crictl`: fetch a release before the upgrade changes anything. A new containerd then reads the
 //! configuration of its node.
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Note;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use runtime::port::{Command, Output};
+use serde::{Deserialize, Serialize};
 
 use super::archive::{self, GITHUB, Store};
 use super::installed::{Installed, Source, Subject, runtime_of};
 use super::releases::{AUTO, follows_kubernetes, step_to};
 use super::{configuration, new_program, step};
 use crate::host::runtimes::CONTAINERD;
+use crate::host::{Host, background, failure};
 use crate::node::package_repository;
 use crate::packages::installation::{Versions, from_versions, to_versions};
 use crate::packages::{InstallMode, Package, Packages, downloaded};
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
+use crate::{args, handle};
 
 const WHAT: &str = "the download";
 

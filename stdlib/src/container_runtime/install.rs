@@ -1,13 +1,21 @@
 //! `install runtime` and `install crictl`: install a package, or replace plain files. The undo of a runtime also starts the old one.
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+use serde::{Deserialize, Serialize};
 
 use super::archive::Store;
 use super::installed::{CRICTL, Installed, Source, Subject, release_of, runtime_of};
 use super::{limits, restart};
+use crate::args::{InstallRuntimeArgs, VerbArgs};
+use crate::handle;
+use crate::host::{Host, background, failure};
 use crate::packages::Package;
 use crate::packages::installation::{self, Before};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
 
 const WHAT: &str = "the download";
 

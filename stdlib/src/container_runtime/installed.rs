@@ -1,11 +1,18 @@
 //! Finds out where the runtime or the crictl of a node comes from, and which release a step gives it.
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Note, Remedy};
+use runtime::action::{Context, Progress};
+use runtime::port::Command;
+
 use super::releases::{self, AUTO, Goal, follows_kubernetes};
+use crate::args;
 use crate::host::runtimes::{self, Runtime};
-use crate::host::{binary, rancher};
+use crate::host::{Host, binary, failure, rancher};
 use crate::packages::{Package, Packages, Project, old_packages};
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(super) const CRICTL: &str = "crictl";
 const CRI_TOOLS: &str = "cri-tools";

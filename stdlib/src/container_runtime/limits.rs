@@ -4,8 +4,11 @@
 //! A package restarts its service, so the drop-in must exist before the installation. Afterwards, it keeps only the lines that the
 //! new unit lacks.
 
+use runtime::action::Context;
+
+use crate::host::Host;
 use crate::host::facts::Facts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The files of a unit, as `systemctl cat` prints them: the unit itself, and then its drop-ins.
 struct UnitFiles(Vec<(String, Vec<String>)>);

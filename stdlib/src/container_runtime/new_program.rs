@@ -1,13 +1,19 @@
 //! Lets a downloaded containerd read the configuration of its node, and compares its answer with that of the installed one. Nothing has
 //! changed at this point. The answers can contain the passwords of registries, so messages have only the names of settings.
 
+use engine::problem::{Failure, Finding, Note};
+use runtime::action::Context;
+use runtime::failed_read::if_available;
+use runtime::port::{Command, Output};
+use serde_json::Value as Json;
+
 use super::configuration::{broken_settings, disables_cri, file_in, without_cri};
 use crate::components::containerd::Settings;
 use crate::finding::{BROKEN_CONFIGURATION, IGNORED_SETTING};
 use crate::host::runtimes::CONTAINERD;
-use crate::host::{binary, systemd};
+use crate::host::{Host, binary, failure, systemd};
 use crate::packages::downloaded::{Answer, Downloaded};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Asks the new containerd, and pulls its sandbox image. `program` is its file or its package.
 pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &str) -> Result<Note> {

@@ -1,18 +1,24 @@
 //! `check runtime` and `check containerd`: find what would stop the upgrade of a runtime, before the first drain.
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Note, Remedy};
 use indexmap::IndexMap;
+use runtime::action::Context;
 
 use super::archive::{self, Store};
 use super::changed_defaults::{self, ChangedDefault};
 use super::installed::{self, Installed, Source, Subject, runtime_of};
 use super::releases::{self, AUTO, follows_kubernetes, line, line_of};
 use super::{configuration, limits, step};
+use crate::args::{self, InstallRuntimeArgs, VerbArgs};
+use crate::checks::{Findings, nameless};
 use crate::finding::{NO_PACKAGES, RUNTIME};
 use crate::host::runtimes::{CONTAINERD, Runtime};
-use crate::host::try_together;
+use crate::host::{Host, try_together};
 use crate::packages::Package;
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// Implements `check runtime`.
 pub(super) async fn check_runtime(cx: &Context) -> Result<Note> {

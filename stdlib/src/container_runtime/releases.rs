@@ -1,8 +1,14 @@
 //! The releases of runtimes: the one that a setting means, the supported steps, and what Kubernetes needs.
 
+use dsl::value::{Minor, Version};
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Finding, Remedy};
+
+use crate::checks::Findings;
+use crate::host::failure;
 use crate::host::runtimes::{self, Need, Runtime, Step, TABLE, Upgrade, Weight};
 use crate::release::{Dated, numbers};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The setting that upgrades the runtime, and its value for the release that Kubernetes needs.
 pub(super) const SETTING: &str = "container_runtime";

@@ -2,12 +2,20 @@
 //!
 //! An active unit proves nothing, because containerd also runs without its CRI plugin. The kubelet asks for the release through CRI.
 
-use super::installed::{release_of, runtime_of};
+use std::time::Duration;
 
-use crate::host::{binary, runtimes, systemd, unit_log};
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Culprit, Failure, Reason};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::{OrLog, retried};
+
+use super::installed::{release_of, runtime_of};
+use crate::api;
+use crate::host::{Host, binary, failure, runtimes, systemd, unit_log};
 use crate::node::restart_kubelet::{self, POLL_INTERVAL};
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::{Problem, Result, done, needs, next_poll, pending, read_text};
 
 /// How long a rollback waits for the report of the kubelet.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,11 +3,19 @@
 
 use std::collections::HashMap;
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Finding, Remedy};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+
 use super::installed::{self, Installed, runtime_of};
 use super::releases::{self, AUTO, Goal, SETTING, follows_kubernetes, is_supported, line, step_hint};
+use crate::checks::Findings;
 use crate::finding::RUNTIME;
+use crate::host::Host;
 use crate::host::runtimes::{self, Weight};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Returns the finding for a step that the makers of a runtime do not support. Its name is the same on all nodes with this step.
 pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> Result<Option<Finding>> {

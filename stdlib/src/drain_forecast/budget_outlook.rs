@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
+use engine::problem::Advice;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -11,9 +12,10 @@ use kube::api::{Api, ListParams};
 
 use super::cluster::{Cluster, Objects, PodState};
 use super::ids::{BudgetId, NodeId};
+use crate::api;
 use crate::applications::rules::PdbVerdict;
 use crate::node::drain::pods::WholePod;
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 /// How many namespaces are read at the same time.
 const AT_ONCE: usize = 4;

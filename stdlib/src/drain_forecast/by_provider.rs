@@ -2,12 +2,13 @@
 //! deletes it. Only disruption budgets slow it down. kup can only wait between two groups.
 
 use engine::claim::Name;
+use engine::inventory::{Inventory, Node};
 use engine::plan::{Plan, Step};
 
 use super::cluster::Cluster;
 use super::timeline::{Pause, Seen};
 use super::{DrainStep, Pace, Turn, successor_of};
-use crate::verb::*;
+use crate::args::{EksNodeGroupArgs, Force, VerbArgs};
 
 const MINUTE: u64 = 60_000;
 

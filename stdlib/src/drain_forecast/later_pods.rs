@@ -3,15 +3,17 @@
 use std::collections::HashMap;
 
 use engine::plan::Plan;
+use engine::problem::Finding;
 use kube::api::ListParams;
 
 use super::Turn;
 use super::cluster::Cluster;
+use crate::api;
 use crate::applications::Controller;
 use crate::applications::controller::{has_emptydir, parts};
 use crate::checks::MOST_NAMED;
 use crate::finding::DATA_LOSS;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 
 /// Names the PDBs that allow no eviction once an HPA has scaled their workload down.
 pub(super) async fn of_autoscalers(

@@ -1,6 +1,7 @@
 //! Collects the losses of all drains of a plan while the forecast reads the pods.
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
 use engine::claim::Name;
 use engine::plan::Plan;
@@ -10,7 +11,6 @@ use super::Replacement;
 use crate::node::drain::losses::Losses;
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::DrainedPod;
-use crate::verb::*;
 
 /// The losses of a plan so far.
 #[derive(Default)]

@@ -37,18 +37,24 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dsl::program::Kind;
+use dsl::value::Value;
 use engine::claim::Name;
+use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::{Advice, Failure, Finding};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
+use runtime::failed_read::{if_available, retried};
 use runtime::port::Ports;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 use self::cluster::Objects;
 use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
+use crate::api;
 use crate::applications::Controller;
 use crate::applications::gates::Found;
 use crate::applications::pre_cordon::node_labels::has_autoscaler_status;
@@ -57,7 +63,7 @@ use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::scheduling::{balancers, budget_operators};
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 pub(crate) use self::batches::stopped_by_batches;
 pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};

@@ -6,11 +6,11 @@ use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
+use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 
 use super::{DrainVerdict, read, turns};
 use crate::api;
-use crate::basics::OrLog;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{daemon_sets, pods_on};
 

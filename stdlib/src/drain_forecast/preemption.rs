@@ -9,8 +9,9 @@ use runtime::port::Ports;
 use super::cluster::Cluster;
 use super::ids::{NodeId, PodId};
 use super::{DrainStep, Turn, expect_waits, read};
+use crate::api;
 use crate::applications::pre_cordon::preemption::{Outlook, Preemption, Question};
-use crate::verb::*;
+use crate::verb::Result;
 
 impl Cluster {
     /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods.

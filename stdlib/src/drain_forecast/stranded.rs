@@ -1,12 +1,13 @@
 //! Finds the pods that use up a PDB because their node is down or gone. Relaxing or bypassing such a PDB stops one more replica
 //! than its owner has allowed, which can cost a database its quorum.
 
+use engine::inventory::Inventory;
+use engine::problem::Advice;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::Cluster;
-use crate::health;
 use crate::health::lost::Absence;
-use crate::verb::*;
+use crate::{api, health};
 
 /// The pods of one PDB that have no working node before the run.
 #[derive(Clone, Default)]

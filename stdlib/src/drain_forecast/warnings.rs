@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use engine::plan::Plan;
+use engine::problem::Finding;
 use kube::api::ListParams;
 
 use super::Turn;
 use super::cluster::Cluster;
+use crate::api;
 use crate::applications::gates::{Found, Operators};
 use crate::applications::{Controller, title};
 use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 
 /// The API of Longhorn since its release 1.3.
 const LONGHORN: &str = "/apis/longhorn.io/v1beta2";

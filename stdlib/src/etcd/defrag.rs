@@ -1,8 +1,13 @@
 //! `etcd defrag`: returns the free space of a member's database to the disk. The member answers no requests during this
 //! time, which takes minutes for a large database. kup therefore does not defragment the leader if there are other members.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
 use crate::components::etcd::cluster::Etcd;
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
 
 /// The timeout for one member. The default of etcdctl is five seconds.
 const TIMEOUT: &str = "--command-timeout=14m";
@@ -48,6 +53,8 @@ impl Action for EtcdDefrag {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

@@ -5,11 +5,12 @@ use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use age::x25519::{Identity, Recipient};
+use engine::problem::Failure;
 use runtime::port::{EncryptingWriter, Encryption};
 use sha2::{Digest, Sha256};
 
 use crate::host::hash;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The ending of encrypted files.
 pub(crate) const ENDING: &str = ".age";

@@ -1,7 +1,17 @@
 //! `etcd move leader`: if the node's member is the leader, makes another healthy member the leader.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::{OrLog, retried};
+
 use crate::components::etcd::cluster::{Etcd, Status};
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::{Result, done, needs, pending};
 
 /// How often kup checks whether there is a new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,7 +1,12 @@
 //! `read etcd member`: returns the status of a node's etcd member.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+
 use crate::components::etcd::cluster::Etcd;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::{Result, needs, record};
 
 pub(crate) struct ReadEtcdMember;
 

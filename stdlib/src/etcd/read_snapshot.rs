@@ -5,11 +5,16 @@
 //! control plane has stopped by then. `etcdutl snapshot status` ignores the hash, and accepts damaged files. So kup
 //! compares it itself (etcd v3.6, etcdutl/snapshot/v3_snapshot.go, `copyAndVerifyDB` and `Status`).
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
 use sha2::{Digest, Sha256};
 
+use crate::args;
 use crate::etcd::encrypt::{self, ENDING};
-use crate::host::hash;
-use crate::verb::*;
+use crate::host::{Host, failure, hash};
+use crate::verb::{Result, needs};
 
 /// The length of the hash at the end of a snapshot.
 const HASH: usize = 32;

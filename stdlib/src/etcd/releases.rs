@@ -1,11 +1,14 @@
 //! Checks etcd releases with a table: releases that can lose data, and the minimum releases for an upgrade to the next minor version.
 
+use dsl::value::{Minor, Version};
+use engine::problem::{Advice, Remedy};
 use jiff::civil::Date;
+use serde::Deserialize;
 
+use crate::checks::{Findings, nameless};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ETCD_RELEASE;
 use crate::release::{self, Weight, numbers};
-use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -271,6 +274,7 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::verb::Result;
 
     fn check(oldest: &str, members: usize, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();

@@ -11,13 +11,20 @@
 //! kup-restored/member -> member
 //! ```
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, Output};
+
 use crate::components::etcd::member::{self, EtcdFlags};
 use crate::components::settings;
 use crate::etcd::{read_snapshot, snapshot_tool, static_pods};
-use crate::host::hash;
 use crate::host::rancher::embedded_etcd;
+use crate::host::{Host, background, failure, hash};
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
+use crate::{args, document};
 
 const MARK: &str = "/var/lib/kup/etcd-restored";
 const WHAT: &str = "`etcdutl snapshot restore`";

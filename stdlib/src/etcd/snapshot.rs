@@ -6,17 +6,25 @@
 
 use std::path::{Path, PathBuf};
 
-use runtime::port::Encryption;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Failure, Remedy};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, Encryption};
+use runtime::step_warnings::warn_in_step;
+use serde::Deserialize;
 
+use crate::args::{EtcdSnapshotArgs, VerbArgs};
 use crate::components::etcd::cluster::Etcd;
 use crate::components::etcd::member::Member;
 use crate::etcd::encrypt::{ENDING, Recipients};
 use crate::etcd::snapshot_tool::SnapshotTool;
-use crate::host::hash;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::host::rancher::embedded_etcd;
+use crate::host::{Host, failure, hash};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::{Result, done, needs, number, record};
 
 /// The hint for a snapshot that lacks data.
 const BAD_SNAPSHOT: &str = "do not continue without a valid snapshot; check this node's etcd member";
@@ -298,6 +306,8 @@ struct Status {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

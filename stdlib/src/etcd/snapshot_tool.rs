@@ -1,11 +1,13 @@
 //! Finds the program that reads and restores snapshots. This is etcdutl since 3.5, and etcdctl can do it until 3.5. But the images
 //! of registry.k8s.io have no etcdutl up to 3.5.21 and in 3.6.4, so kup asks. <https://github.com/etcd-io/etcd/issues/13764>
 
+use runtime::port::Command;
 use serde::de::DeserializeOwned;
 
 use crate::components::etcd::cluster::Etcd;
+use crate::host::{Host, failure};
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Where the program is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,14 @@
 
 use std::path::Path;
 
-use crate::basics::*;
+use runtime::action::Context;
+use runtime::port::Command;
+use runtime::step_warnings::warn_in_step;
+
 use crate::etcd::snapshot::{self, CopiedSnapshot};
 use crate::host::{Host, failure};
 use crate::scripts;
+use crate::verb::Result;
 
 /// Copies a database and its write-ahead log to the local machine.
 pub async fn save(cx: &Context, host: &Host, database: &str, into: &Path) -> Result<CopiedSnapshot> {

@@ -3,10 +3,19 @@
 //! not use the Kubernetes API, because it may not be available. If etcd is a systemd service, kup stops and starts
 //! the service.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
 use crate::components::etcd::member::{self, MANIFESTS, STOPPED};
 use crate::etcd::restore;
 use crate::host::containers::container;
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Result, done, needs_with, pending, read_texts, texts};
 
 /// The component that may be a systemd service instead of a static pod.
 const ETCD: &str = "etcd";

@@ -1,13 +1,16 @@
 //! Checks CoreDNS and kube-proxy after an upgrade of the control plane, which replaces them too. If the new ones do not work, no
 //! worker must be drained.
 
+use engine::problem::{Culprit, Reason};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
 
 use super::blame::{self, find_unready};
 use super::pod::not_ready_anywhere;
 use super::{cluster, is_left_out, rollout};
-use crate::verb::*;
+use crate::api;
+use crate::verb::{Problem, Result};
 
 /// The names of the Deployment of CoreDNS: in kubeadm and k3s, and in RKE2.
 const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];

@@ -1,18 +1,21 @@
 //! Judges a pod that is not Ready: whether its node or its workload is at fault, and whether waiting can help. It says that waiting
 //! cannot help only if the cluster shows why. Errors of its own requests are ignored, because they only leave less evidence.
 
+use engine::problem::{Culprit, Reason};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 use runtime::session::Session;
 
 use super::pod::{self, Explain, NO_IMAGE, STARTING, not_ready, not_ready_anywhere, waiting};
 use super::{cluster, node};
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::finding::{NODE_TEST, on_one_node};
-use crate::host::{cause, pod_log};
-use crate::verb::*;
+use crate::host::{Host, cause, pod_log};
+use crate::verb::{Problem, timestamp};
 use crate::workload::Workload;
 
 /// Most pods have their containers within this number of seconds, and need no explanation.
@@ -345,6 +348,8 @@ fn has_any(text: &str, words: &[&str]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::{Cluster, context};
 

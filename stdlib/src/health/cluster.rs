@@ -3,22 +3,27 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use engine::problem::{Culprit, Reason};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
+use runtime::step_warnings::warn_in_step;
 
 use super::blame::{self, with_verdict};
 use super::pod::{causes, not_ready, waiting};
 use super::{
     PodStarts, control_plane, heartbeat, is_left_out, kubelet_service, node, ready, rollout, servers,
 };
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
 use crate::finding::CLUSTER_REGRESSION;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::{Problem, Result};
 use crate::workload::Workload;
 
 /// The reasons for which a container waits and which do not go away by themselves.

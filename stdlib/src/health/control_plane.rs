@@ -1,14 +1,18 @@
 //! Checks the health of the control plane: the API is ready, every static pod of every control plane node is healthy,
 //! and the leaders renew their leases. etcd and the API servers must answer themselves, whatever their pods show.
 
+use engine::inventory::Node;
+use engine::problem::{Culprit, Reason};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
 
 use super::blame::{self, with_verdict};
 use super::pod::{not_ready, runs};
 use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
-use crate::verb::*;
+use crate::api;
+use crate::verb::{Problem, Result};
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.
 const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];

@@ -1,9 +1,15 @@
 //! Checks that all members of etcd are healthy, also those that k3s and RKE2 contain.
 
+use engine::inventory::Node;
+use engine::problem::{Culprit, Failure, Reason};
+use runtime::action::Context;
+
+use crate::api;
 use crate::components::etcd::cluster::Etcd;
 use crate::health::servers;
+use crate::host::Host;
 use crate::host::rancher::{embedded_etcd, kubelet_unit};
-use crate::verb::*;
+use crate::verb::{Problem, Result, failure_of};
 
 /// The condition of a node that shows whether its member votes.
 const VOTES: &str = "EtcdIsVoter";

@@ -2,18 +2,23 @@
 //! 50 seconds. <https://kubernetes.io/docs/reference/node/node-status/#heartbeats>
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
+use engine::inventory::Inventory;
+use engine::problem::{Culprit, Failure, Reason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
 use runtime::port::Ports;
+use serde::Deserialize;
 
 use super::node::LEASES;
-use crate::api::Source;
-use crate::host::{rancher, systemd};
-use crate::verb::*;
+use crate::api::{self, Source};
+use crate::host::{Host, rancher, systemd};
+use crate::verb::{Problem, Result};
 
 /// kup asks so many nodes directly. Of more nodes, it reads the leases.
 pub(crate) const FEW_NODES: usize = 32;
@@ -197,6 +202,8 @@ fn is_overdue(lease: &LeaseSpec, now: Timestamp) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::Cluster;
     use crate::testing::fixture::Fixture;

@@ -1,8 +1,13 @@
 //! Checks the systemd service of a kubelet. It shows a kubelet that does not stay up while its node still looks Ready.
 
+use std::time::Duration;
+
+use engine::problem::{Culprit, Reason};
+use runtime::failed_read::OrLog;
+
 use crate::api::LiveNode;
-use crate::host::{rancher, systemd, unit_log};
-use crate::verb::*;
+use crate::host::{Host, failure, rancher, systemd, unit_log};
+use crate::verb::{Problem, Result};
 
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
 const STABLE: i64 = 10;

@@ -4,13 +4,20 @@
 //! removal is always conditional, and never a `Remedy` that a program could apply.
 //! <https://kubernetes.io/docs/concepts/cluster-administration/node-shutdown/#non-graceful-node-shutdown>
 
+use std::time::Duration;
+
+use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
+use engine::problem::Remedy;
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
+use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 
+use crate::api;
 use crate::components::etcd::cluster::{Etcd, ListedMember};
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Result, timestamp};
 
 /// How long a node can be NotReady during an ordinary reboot.
 const REBOOT: SignedDuration = SignedDuration::from_mins(2);
@@ -221,6 +228,8 @@ pub async fn deleted_node(ports: &Ports, inventory: &Inventory, name: &str) -> S
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

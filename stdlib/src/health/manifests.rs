@@ -2,17 +2,25 @@
 //! fail: a kubelet may need 20 seconds to read its manifests (`fileCheckFrequency`), a container runs while it ends, and a
 //! kubelet cannot update its mirror pods if it has stopped or has lost its API server. So kup asks the node itself.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
+use engine::problem::Reason;
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
+use runtime::failed_read::if_available;
+use serde_json::Value as Json;
 
 use super::pod::not_ready;
 use super::{PodStarts, cluster, control_plane, node, note_start, servers};
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::components::etcd::member::MANIFESTS;
+use crate::document;
 use crate::health::kubelet_service::Service;
 use crate::host::containers::{self, ContainerSearch};
-use crate::host::failure::printable;
-use crate::host::{pod_log, rancher};
-use crate::verb::*;
+use crate::host::failure::{self, printable};
+use crate::host::{Host, pod_log, rancher};
+use crate::verb::{Problem, Result};
 
 /// How long the node must stay healthy.
 pub(crate) const SETTLE: Duration = Duration::from_secs(30);

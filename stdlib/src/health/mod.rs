@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use engine::problem::{Culprit, Reason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use runtime::action::Context;
 use runtime::port::Ports;
 
-use crate::verb::*;
+use crate::api;
+use crate::verb::{Problem, Result, timestamp};
 
 pub(crate) mod addons;
 pub(crate) mod address;

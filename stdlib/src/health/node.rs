@@ -1,17 +1,20 @@
 //! Checks the health of a node: it is Ready, has no resource pressure, has reported recently, and its system pods are Ready.
 
 use engine::inventory;
+use engine::problem::{Culprit, Failure, Reason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::ObjectMeta;
+use runtime::action::Context;
+use runtime::port::Command;
 
 use super::blame::with_verdict;
 use super::pod::not_ready;
 use super::{PodStarts, control_plane, ready, renewed};
-use crate::api::{LiveNode, Source};
-use crate::host::rancher;
-use crate::verb::*;
+use crate::api::{self, LiveNode, Source};
+use crate::host::{Host, failure, rancher};
+use crate::verb::{Problem, Result};
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
 pub(crate) const LEASES: &str = "kube-node-lease";

@@ -3,10 +3,10 @@
 use engine::problem::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
+use runtime::failed_read::OrLog;
 
 use super::{Problem, since};
 use crate::api;
-use crate::basics::OrLog;
 
 /// The maximum length of a quoted kubelet message.
 const LONGEST_MESSAGE: usize = 200;

@@ -1,13 +1,17 @@
 //! Asks one member of etcd or one API server whether it works, on its own host. This needs neither the API nor a right in it.
 
+use std::time::Duration;
+
 use engine::inventory::Node;
-use runtime::port::ShellError;
+use engine::problem::{Class, Failure, Reason};
+use runtime::port::{Command, Output, ShellError};
 
 use crate::components::component::{self, SERVER};
 use crate::components::etcd::cluster::Etcd;
 use crate::components::etcd::member::{self, MANIFESTS, MemberSearch};
-use crate::host::{containers, flags, is_away, rancher};
-use crate::verb::*;
+use crate::document;
+use crate::host::{Host, containers, failure, flags, is_away, rancher};
+use crate::verb::Result;
 
 /// The timeout for one component. The tools themselves wait for five seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);

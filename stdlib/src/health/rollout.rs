@@ -1,9 +1,11 @@
 //! Checks the rollout of a workload by the rules of `kubectl rollout status` (kubernetes/kubectl:
 //! pkg/polymorphichelpers/rollout_status.go).
 
+use engine::problem::Failure;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// Returns the finding for a workload whose controller has not yet processed its latest change.
 fn unseen(name: &str, kind: &str) -> Option<String> {

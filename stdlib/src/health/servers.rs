@@ -1,17 +1,23 @@
 //! Asks all members of etcd and all API servers whether they work now. Their mirror pods cannot show this: a kubelet reports
 //! through the API server of its node, which needs the member of that node. If either fails, the pods stay Ready.
 
+use std::time::Duration;
+
+use engine::inventory::{Inventory, Node};
 use engine::law::{ServerProblem, Severity, is_server, takes_server_away};
 use engine::plan::Plan;
+use engine::problem::{Culprit, Failure, Reason};
 use futures::future::join_all;
 use indexmap::IndexMap;
+use runtime::action::Context;
 use runtime::port::Ports;
 
 use super::probe::{self, Symptom};
+use crate::api;
 use crate::components::component::SERVER;
 use crate::components::etcd::cluster::Etcd;
-use crate::host::rancher;
-use crate::verb::*;
+use crate::host::{Host, failure, rancher};
+use crate::verb::{Problem, Result, first_of};
 
 /// The timeout for the members on hosts that kup does not know.
 const TIMEOUT: Duration = Duration::from_secs(8);

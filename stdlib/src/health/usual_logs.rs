@@ -1,12 +1,16 @@
 //! The logs that explain most failures. A step that only waits often cannot tell which component holds it up.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Pod;
+use runtime::failed_read::OrLog;
 use runtime::logs::NodeLog;
 use runtime::session::Session;
 
-use crate::host::{pod_log, rancher, runtimes, unit_log};
-use crate::verb::*;
+use crate::api;
+use crate::host::{Host, pod_log, rancher, runtimes, unit_log};
+use crate::verb::Result;
 
 /// How many pod logs a failure gets. A broken DaemonSet has the same one on every node.
 const MAX_PODS: usize = 5;

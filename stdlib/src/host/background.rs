@@ -14,14 +14,19 @@
 //!
 //! Messages show the parameter `what` as it is: words such as "the download", or a command in backticks.
 
-use runtime::action::BackgroundWork;
-use runtime::logs::{self, NodeLog};
-use runtime::port::ShellError;
-use serde::Serialize;
+use std::time::Duration;
 
-use crate::basics::*;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{BackgroundWork, Context, Progress};
+use runtime::logs::{self, NodeLog};
+use runtime::port::{Command, Output, ShellError};
+use serde::{Deserialize, Serialize};
+
 use crate::host::systemd::{self, property};
 use crate::host::{Host, failure, hash, is_away, unit_log};
+use crate::verb::{Result, next_poll};
 use crate::{args, handle};
 
 /// The folder for the output of the units.
@@ -366,6 +371,8 @@ fn last_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::Fixture;
 

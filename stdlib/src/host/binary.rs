@@ -7,9 +7,15 @@
 //!
 //! The file of a running binary cannot be overwritten, but another file can take its name.
 
-use crate::basics::*;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Context, Progress};
+use runtime::download::Download;
+use runtime::port::Command;
+
 use crate::host::background::{self, Unit};
 use crate::host::{Host, failure, systemd};
+use crate::verb::Result;
 
 const WHAT: &str = "the download";
 

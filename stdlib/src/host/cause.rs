@@ -1,7 +1,8 @@
 //! Finds the decisive line of a log: the one that says why a program has failed. It is often not the last line, because
 //! systemd, kubeadm and apt add their own lines after it.
 
-use crate::basics::*;
+use engine::problem::{Failure, Reason};
+
 use crate::host::failure;
 
 /// The beginnings of the lines with which a program reports the error that ends it.

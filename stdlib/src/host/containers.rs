@@ -3,11 +3,13 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use engine::inventory::Node;
+use engine::problem::Failure;
 use runtime::port::{Command, Output, Shell, ShellError};
 
-use crate::basics::*;
 use crate::host::Host;
 use crate::host::failure::{self, is_missing};
+use crate::verb::Result;
 
 /// The namespace of the components. An application may also have a container named `etcd`.
 const NAMESPACE: &str = "kube-system";

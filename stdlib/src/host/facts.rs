@@ -2,10 +2,16 @@
 //! costs a round trip. Many nodes are queried at the same time.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use crate::basics::*;
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::port::Command;
+
 use crate::host::quote::quoted;
 use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// The prefix of a line that starts the output of a command.
 const MARK: &str = "== ";
@@ -146,6 +152,8 @@ fn split(said: &str, answers: &mut BTreeMap<String, String>) {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::Fixture;
 

@@ -2,12 +2,14 @@
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
 pub use dsl::printed::printable;
+use engine::problem::{Advice, Class, Culprit, Failure, Remedy};
 use runtime::credentials::mask;
-use runtime::port::{Obstacle, ShellError, advice};
+use runtime::port::{Obstacle, Output, ShellError, advice};
+use serde::Deserialize;
 
-use crate::basics::*;
 use crate::dated_table::{DatedTable, table};
 use crate::host::cause;
+use crate::verb::Result;
 
 /// A known failure of a tool.
 #[derive(Debug, Deserialize)]

@@ -1,10 +1,13 @@
 //! Decides whether a service that runs the installed version must restart. It need not if the run has not changed its node, and
 //! its process is newer than its program and its files. kup cannot know every file that a service reads, so any change counts.
 
-use crate::basics::*;
+use runtime::action::{Check, Context};
+use runtime::port::Command;
+
 use crate::host::binary::exec_path;
 use crate::host::systemd::{self, flags_of};
 use crate::host::{Host, failure};
+use crate::verb::{Result, done, needs};
 
 /// The properties of a unit that give its start and its files.
 const PROPERTIES: &str =

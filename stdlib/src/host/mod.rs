@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use dsl::value::LOCAL;
-use engine::inventory::Program;
-use engine::problem::Awaited;
+use dsl::value::{LOCAL, Value};
+use engine::inventory::{Node, PackageManager, Program};
+use engine::problem::{Awaited, Culprit, Failure, Reason};
 use futures::StreamExt;
-use runtime::port::{Ports, Shell, ShellError};
+use runtime::action::Context;
+use runtime::port::{Command, Output, Ports, Shell, ShellError};
 
 use crate::args;
-use crate::basics::*;
+use crate::verb::Result;
 
 pub mod background;
 pub mod binary;

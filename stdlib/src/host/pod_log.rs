@@ -1,10 +1,12 @@
 //! Reads the logs of pods from the files on their node. This also works while the API does not answer.
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
+use engine::problem::Reason;
 use jiff::Timestamp;
+use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
+use runtime::port::Command;
 
-use crate::basics::*;
 use crate::host::{Host, cause};
 use crate::scripts;
 

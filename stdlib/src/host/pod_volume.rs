@@ -3,10 +3,12 @@
 
 use std::path::Path;
 
+use engine::problem::Failure;
+use runtime::action::Context;
 use runtime::pod;
 
-use crate::basics::*;
 use crate::host::Host;
+use crate::verb::Result;
 
 /// The mounted file systems of a process (proc_pid_mountinfo(5)).
 const MOUNTS: &str = "/proc/self/mountinfo";

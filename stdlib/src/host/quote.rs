@@ -1,7 +1,10 @@
 //! Quotes the values in the lists of commands that kup joins, for example to save round trips. All other commands are lists
 //! of arguments.
 
-use crate::basics::*;
+use engine::problem::Failure;
+use runtime::port::Command;
+
+use crate::verb::Result;
 
 /// Quotes a word for a shell.
 pub(crate) fn quoted(word: &str) -> String {

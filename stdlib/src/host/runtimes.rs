@@ -1,8 +1,11 @@
 //! The table of container runtimes. Other code knows their units, sockets, folders and releases only from here.
 
+use dsl::value::Minor;
+use engine::inventory::Node;
 use jiff::civil::Date;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
-use crate::basics::*;
 use crate::dated_table::{DatedTable, table};
 use crate::host::facts::{self, Facts, Query};
 

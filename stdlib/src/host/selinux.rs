@@ -1,7 +1,9 @@
 //! Gives new files their labels for SELinux. With a wrong label, systemd cannot start a program, and a service cannot read a file.
 
+use runtime::port::Command;
+
 use super::{FOLDER, Host};
-use crate::basics::*;
+use crate::verb::Result;
 
 /// This file exists while SELinux is enforcing or permissive (selinux(8), selinuxfs).
 const ENFORCE: &str = "/sys/fs/selinux/enforce";

@@ -1,13 +1,13 @@
 //! Reads and restarts the systemd units of a host.
 
-use runtime::port::ShellError;
+use runtime::port::{Command, ShellError};
 
-use crate::basics::*;
 use crate::host::binary::exec_words;
 use crate::host::flags::{self, Flags};
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure};
 use crate::scripts;
+use crate::verb::Result;
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
 pub fn show(unit: &str, properties: &str) -> Command {

@@ -4,10 +4,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::port::{Encryption, OnceOutput, Shell, ShellError};
+use async_trait::async_trait;
+use engine::inventory::Node;
+use runtime::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError};
 
-use crate::basics::*;
 use crate::host::runtimes::Runtime;
+use crate::verb::Result;
 
 /// The folders that systemd searches (systemd.exec(5), `$PATH`).
 const USUAL: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

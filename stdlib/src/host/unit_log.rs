@@ -1,8 +1,10 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
+use engine::problem::{Class, Failure, Reason};
+use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
+use runtime::port::{Command, Output};
 
-use crate::basics::*;
 use crate::host::{Host, cause, failure, runtimes};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.

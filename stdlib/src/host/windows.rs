@@ -1,7 +1,12 @@
 //! Hosts with Windows. kubeadm and the kubelet are files in a folder on the PATH, and the kubelet runs as a service.
 
-use crate::basics::*;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::Progress;
+use runtime::port::Command;
+
 use crate::host::{Host, binary, failure};
+use crate::verb::Result;
 
 /// The name of the kubelet's service.
 pub const KUBELET: &str = "kubelet";

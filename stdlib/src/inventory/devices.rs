@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use engine::inventory::Inventory;
 use kube::api::ListParams;
+use serde_json::Value as Json;
 
 use crate::api;
-use crate::basics::*;
+use crate::verb::Result;
 
 /// The number of devices of each driver.
 pub(crate) type Devices = BTreeMap<String, u64>;
@@ -78,6 +80,8 @@ fn by_node(slices: &[Json]) -> HashMap<String, Devices> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -3,14 +3,17 @@
 
 use std::collections::HashMap;
 
-use engine::inventory::GROUPS;
+use dsl::value::{Minor, Version};
+use engine::inventory::{GROUPS, Inventory, Node};
 use k8s_openapi::api::core::v1 as core;
+use runtime::failed_read::if_available;
 
 use super::{cluster, order, roles};
+use crate::api;
 use crate::components::configuration::CLUSTER;
 use crate::components::installers::Installer;
 use crate::hosts::Role;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// A cluster, as its API shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]

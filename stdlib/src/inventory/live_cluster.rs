@@ -2,23 +2,29 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use dsl::value::Version;
+use engine::inventory::{Inventory, Node};
 use engine::law::{
     LiveCluster, LiveServer, ServerProblem, Severity, has_only_tainted_workers, is_combined, is_server,
 };
+use engine::problem::{Culprit, Failure, Reason};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Ensured, Sources};
+use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 use runtime::throttling;
 use rustc_hash::FxHashMap;
 
 use super::presence::{LEFT, is_deleted};
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
 use crate::components::component;
 use crate::health::heartbeat::{self, SilentNodes};
 use crate::health::servers::{self, ApiView, Problems};
+use crate::host::Host;
 use crate::scheduling::cordon::{CordonOwner, cordon_owner};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How long the API may take to list the nodes and the static pods, and a host to show the version of its API server.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -266,6 +272,8 @@ impl Shown<'_> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::Cluster;
     use crate::testing::servers::{self, State};

@@ -1,12 +1,11 @@
 //! Decides whether a plan needs ssh. Without it, a playbook also works on Talos and in CI.
 
 use dsl::program::HOST_PARAM;
-use dsl::value::LOCAL;
+use dsl::value::{LOCAL, Value};
+use engine::inventory::Inventory;
 use engine::law::takes_server_away;
 use engine::plan::Plan;
-use runtime::action::Actions;
-
-use crate::verb::*;
+use runtime::action::{Actions, Arguments};
 
 /// Returns whether a step, an undo, a hook or a law of a plan needs a login to a node.
 pub fn needs_login(plan: &Plan, inventory: &Inventory, actions: &Actions) -> bool {

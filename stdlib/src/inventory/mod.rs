@@ -2,10 +2,13 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
 use indexmap::IndexMap;
-use k8s_openapi::api::core::v1::{self as core, Namespace};
+use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::Api;
 use runtime::action::Ensured;
@@ -13,11 +16,11 @@ use runtime::port::Ports;
 
 use crate::components::component::SERVER;
 use crate::components::etcd::member;
-use crate::health;
 use crate::hosts::{self, Host, Role};
 use crate::inventory::presence::is_deleted;
 use crate::release::RELEASES;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, health};
 
 mod destination;
 pub(crate) mod devices;
@@ -445,12 +448,13 @@ fn select(inventory: &Inventory, what: &str, names: &[String]) -> Result<Vec<Str
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::testing::Cluster;
-    use crate::testing::fixture::Fixture;
     use engine::inventory::PackageManager;
     use presence::ApiPresence;
     use runtime::action::NodePresence;
+
+    use super::*;
+    use crate::testing::Cluster;
+    use crate::testing::fixture::Fixture;
 
     const ASK: &str = "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release";
 

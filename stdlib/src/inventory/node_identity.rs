@@ -3,21 +3,26 @@
 //! ID is not unique, kup compares the boot ID, which the kernel creates at each boot.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use engine::inventory::{Inventory, Node};
+use engine::problem::Failure;
 use futures::future::join_all;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
 use runtime::action::Ensured;
+use runtime::failed_read::{OrLog, retried};
 use runtime::hinted::Hinted;
-use runtime::port::{Obstacle, Ports, ShellError};
+use runtime::port::{Command, Obstacle, Ports, ShellError};
 
 use crate::health::lost::{Absence, ready_condition};
+use crate::host::Host;
 use crate::inventory::error::{
     InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
 };
 use crate::inventory::presence::is_deleted;
-use crate::packages;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, packages};
 
 /// The files that identify a host. `/etc/os-release` must be last: people edit it, so its final newline may be missing.
 const IDENTITY_FILES: [&str; 4] =

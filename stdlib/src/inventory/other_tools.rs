@@ -1,11 +1,13 @@
 //! Recognizes the nodes that another tool upgrades: Cluster API and Talos.
 
 use engine::inventory::Inventory;
+use engine::problem::Finding;
 use k8s_openapi::api::core::v1 as core;
 
 use super::error::{self, InventoryError};
+use crate::api;
 use crate::finding::OTHER_TOOL;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Cluster API writes the name of the Machine into this annotation of its Node. Source: its reference "Supported Annotations".
 const MACHINE: &str = "cluster.x-k8s.io/machine";

@@ -1,13 +1,15 @@
 //! Detects nodes that left the cluster during a run, for example because an autoscaler removed them, and nodes that
 //! joined it.
 
+use async_trait::async_trait;
+use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use runtime::action::{Ensured, NodePresence, Sources};
 use runtime::port::Ports;
 
+use crate::api;
 use crate::inventory::node_identity::{self, HostIdentity};
 use crate::inventory::{cluster_id, live_cluster};
-use crate::verb::*;
 
 /// The fact that `delete node` ensures when it removes a node from the cluster.
 pub(crate) const DELETED: &str = "deleted";

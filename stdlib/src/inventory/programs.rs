@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::Program;
+use engine::inventory::{Inventory, Node, Program};
 use engine::law::is_combined;
+use engine::problem::Failure;
 use runtime::hinted::Hinted;
-use runtime::port::Ports;
+use runtime::port::{Command, Ports};
 
 use super::error::{self, InventoryError};
 use super::runtime_socket;
 use crate::components::component::{self, CONTROL_PLANE, SERVER};
 use crate::components::installers::Installer;
-use crate::host::{binary, systemd, together};
+use crate::host::{Host, binary, systemd, together};
 use crate::packages::Packages;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The names of systemd units by program, as the hosts file has them.
 type Units = BTreeMap<String, String>;

@@ -5,18 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::inventory::GROUPS;
+use engine::inventory::{GROUPS, Inventory, Node};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use runtime::hinted::Hinted;
-use runtime::port::Ports;
+use runtime::port::{Command, Ports};
 
+use crate::host::failure;
 use crate::hosts::{Host, Role};
 use crate::inventory::error::{InventoryError, expect_none};
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, scripts};
 
 /// The role labels of a control plane node. Kubernetes used `master` until v1.24.
 const LABELS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];

@@ -1,9 +1,12 @@
 //! Reads the socket through which the kubelet of a node reaches its container runtime. crictl and ctr must use the same one.
 
+use runtime::failed_read::if_available;
+use runtime::port::{Command, Output};
+
 use crate::host::runtimes::{CONTAINERD, Runtime};
-use crate::host::{binary, systemd};
+use crate::host::{Host, binary, systemd};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 const FLAG: &str = "--container-runtime-endpoint";
 const FIELD: &str = "containerRuntimeEndpoint";

@@ -1,7 +1,10 @@
 //! The versions of single components: those that run, and those that are installed.
 
+use dsl::value::{Value, Version};
+
+use crate::api;
 use crate::packages::kubernetes;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The static pods whose image tag is the version of Kubernetes.
 const SERVERS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];

@@ -3,12 +3,19 @@
 //! Before an upgrade, the downloaded kubeadm does this with `kubeadm config images list`, because an upgrade only warns of an
 //! unknown field. A changed configuration must pass `kubeadm config validate`, which refuses such a field.
 
+use dsl::value::Version;
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::Context;
+use serde_json::{Value as Json, json};
+
+use crate::api;
 use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfiguration};
 use crate::components::yaml::yaml;
 use crate::finding::KUBEADM_CONFIGURATION;
-use crate::host::facts;
+use crate::host::{Host, facts, failure};
 use crate::packages::downloaded::{Answer, Downloaded};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Returns the images of a control plane, or `None` if the node has no kubeadm of this version that can list them.
 pub(crate) async fn images(

@@ -1,6 +1,12 @@
 //! Reads the certificates of a control plane node from kubeadm, with the time until they expire.
 
-use crate::verb::*;
+use std::time::Duration;
+
+use runtime::port::Command;
+use serde::Deserialize;
+
+use crate::host::{Host, failure};
+use crate::verb::{Result, count};
 
 /// One day in seconds.
 const DAY: i64 = 24 * 60 * 60;

@@ -5,7 +5,11 @@
 //! annotation next to it names the run that set it, because only this run knows what each node had before. The version skew
 //! policy applies to the emulated version.
 
+use dsl::value::{Minor, Version};
+use engine::problem::{Advice, Remedy};
 use k8s_openapi::api::core::v1::Pod;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::yaml::yaml;
@@ -15,7 +19,7 @@ use crate::host::flags;
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::release::Dated;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The name of the flag.
 pub(crate) const FLAG: &str = "emulated-version";
@@ -142,6 +146,8 @@ pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest:
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::document::documents;
     use crate::testing::fixture::Fixture;

@@ -4,21 +4,28 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Advice, Failure, Remedy};
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::{Action, Check, Context, Progress};
+use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::components::component::SERVER;
 use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::components::settings;
 use crate::components::yaml::yaml;
 use crate::finding::ETCD_SERVERS;
-use crate::host::flags;
+use crate::host::{Host, flags};
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::node::service::member_list;
-use crate::verb::*;
+use crate::verb::{Result, done, needs, pending, read_text};
+use crate::{api, args, document};
 
 /// The name of the flag.
 pub(crate) const FLAG: &str = "etcd-servers";

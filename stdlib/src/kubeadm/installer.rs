@@ -1,13 +1,18 @@
 //! What the tool that has set up a cluster expects after an upgrade: its copy of the configuration has the new version,
 //! its add-ons are unchanged, and the user changes its variable. `components/installers.toml` has the facts.
 
+use dsl::value::Version;
+use engine::inventory::Inventory;
 use k8s_openapi::api::core::v1::ConfigMap;
+use runtime::action::Context;
 use runtime::address::Address;
 
+use crate::api;
 use crate::components::installers::Installer;
 use crate::components::settings;
+use crate::host::Host;
 use crate::kubeadm::options;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Returns what the user must change in the installer when the cluster has a version.
 pub(crate) fn reminder(cluster: &Inventory, to: &Version) -> Option<String> {

@@ -2,17 +2,24 @@
 //! copied the first certificate into this file. The kubelet renews its certificate elsewhere, and works until its next start.
 //! <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/troubleshooting-kubeadm/#kubelet-client-cert>
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use engine::inventory::Node;
 use jiff::Timestamp;
+use runtime::action::Context;
 use runtime::certificate::read;
+use runtime::port::Command;
 
+use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
 use crate::health::lost;
+use crate::host::Host;
 use crate::host::facts::{self, Query};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
 
 /// The file in which a kubelet keeps the certificate that it renews itself.
 const CURRENT: &str = "kubelet-client-current.pem";

@@ -2,9 +2,14 @@
 //! from the flags to another file, and deletes it from the Node. An older kubelet would then use the socket of containerd, and an
 //! older kubeadm needs the annotation. kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/postupgrade.go, kubeletconfig.go.
 
+use dsl::value::{Value, Version};
+use runtime::action::Context;
+use serde_json::json;
+
+use crate::api;
 use crate::components::settings;
-use crate::host::flags;
-use crate::verb::*;
+use crate::host::{Host, flags};
+use crate::verb::{Result, record};
 
 /// The configuration of the kubelet, as kubeadm writes it.
 pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";

@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use runtime::address::Address;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use crate::components::settings::{self, Holds};
 use crate::dated_table::{DatedTable, table};
+use crate::document;
 use crate::host::facts::Facts;
 use crate::host::flags;
 use crate::kubeadm::expected_pod::{self, Settings};
-use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

@@ -1,10 +1,17 @@
 //! Replaces the manifest of a static pod, and waits until the kubelet runs the pod with the new manifest.
 
+use std::time::Duration;
+
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+
 use crate::components::etcd::member::MANIFESTS;
-use crate::health;
-use crate::host::{cause, pod_log};
+use crate::host::{Host, cause, pod_log};
 use crate::kubeadm::upgrade::{self, Component};
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
+use crate::{api, health};
 
 /// A temporary file on the same file system as the manifests. It is outside their folder, so that the kubelet does not run it.
 pub(super) const ASIDE: &str = "/etc/kubernetes/kup-manifest.yaml";

@@ -1,10 +1,16 @@
 //! The options of `kubeadm upgrade` that a playbook can set: `--patches`, `--skip-phases` and `--ignore-preflight-errors`.
 //! With `emulate=true`, kup adds those that keep everything but the control plane as it is.
 
+use dsl::value::{Minor, Value};
+use engine::problem::Failure;
+use runtime::action::Context;
+use serde::Deserialize;
+
+use crate::args;
 use crate::components::installers::Installer;
 use crate::dated_table::{DatedTable, table};
 use crate::release::Dated;
-use crate::verb::*;
+use crate::verb::Result;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

@@ -1,12 +1,17 @@
 //! Finds the flags that kubeadm would write on one control plane node. They depend on its name and its address. kup asks the kubeadm
 //! of the node in a dry run, and fills the same facts into `flags.toml` if it gets no answer.
 
+use runtime::action::Context;
+use runtime::port::Command;
+use serde_json::{Value as Json, json};
+
 use crate::components::settings::flags_of;
 use crate::components::yaml::yaml;
 use crate::host::facts::Facts;
 use crate::host::flags::MANIFESTS;
-use crate::scripts;
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::Result;
+use crate::{document, scripts};
 
 /// The annotation of the API server from which `kubeadm upgrade` takes the address and the port of a node.
 /// kubernetes/kubernetes: cmd/kubeadm/app/util/config/cluster.go.

@@ -1,10 +1,15 @@
 //! Reads a folder of patches on a node. kubeadm applies these patches to the files that it writes (`--patches`).
 //! <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/control-plane-flags/#patches>
 
+use engine::problem::Failure;
 use runtime::merge_patch::strategic;
+use runtime::port::Command;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
-use crate::document::documents;
-use crate::verb::*;
+use crate::document::{self, documents};
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// The targets that kubeadm can patch: static pods, since v1.25 the kubelet's configuration, and since v1.32 add-ons.
 const TARGETS: [&str; 7] = [
@@ -160,6 +165,8 @@ fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn pod() -> Json {

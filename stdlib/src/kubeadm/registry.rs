@@ -1,10 +1,16 @@
 //! Lists the images that kubeadm will pull, and checks whether an image registry has them. The requests are sent from a
 //! node and use the registry API. <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#pull>
 
-use crate::host::try_together;
+use dsl::value::Version;
+use runtime::download::Download;
+use runtime::failed_read::if_available;
+use runtime::port::Command;
+use serde_json::Value as Json;
+
+use crate::host::{Host, try_together};
 use crate::kubeadm::upgrade::download_images;
-use crate::release;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, release};
 
 /// The default registry of kubeadm.
 /// <https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/#kubeadm-k8s-io-v1beta4-ClusterConfiguration>
@@ -210,6 +216,8 @@ async fn code(host: &Host, address: &str) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn names(mut cluster: Json, main: &str) -> Vec<String> {

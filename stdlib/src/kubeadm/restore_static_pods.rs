@@ -3,13 +3,21 @@
 //! of etcd stays, because an older minor release cannot read its data.
 //! https://kubernetes.io/releases/version-skew-policy/
 
-use serde::Serialize;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
 
 use crate::components::configuration::CLUSTER;
+use crate::host::Host;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade::{self, Component};
-use crate::verb::*;
+use crate::verb::{Result, done, needs, needs_with, pending, text_fields};
+use crate::{api, args, handle};
 
 /// The folder with kubeadm's backups. Each upgrade creates a subfolder `kubeadm-backup-manifests-TIME`.
 pub(super) const BACKUPS: &str = "/etc/kubernetes/tmp";

@@ -1,13 +1,18 @@
 //! `set kube-proxy version` and `set cluster version`: change the two versions that apply to the
 //! whole cluster. A rollback needs this, because kubeadm has no command that lowers them.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::api::{Api, Patch, PatchParams};
+use runtime::action::{Action, Check, Context, Progress};
+use serde_json::json;
 
 use crate::components::configuration::CLUSTER;
-use crate::host::facts;
+use crate::host::{Host, facts};
 use crate::kubeadm::{installer, upgrade};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
+use crate::{api, args};
 
 const PROXY: &str = "kube-proxy";
 

@@ -1,10 +1,16 @@
 //! Passes the warnings of a kubeadm that has succeeded on to the user.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Note;
 use indexmap::IndexSet;
-use serde::Serialize;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, Output};
+use serde::{Deserialize, Serialize};
 
-use crate::host::words;
-use crate::verb::*;
+use crate::handle;
+use crate::host::{Host, failure, words};
+use crate::verb::Result;
 
 /// The beginnings of the warnings that need no action.
 const ROUTINE: [&str; 3] = [

@@ -3,11 +3,19 @@
 //!
 //! Each record is an annotation of one Lease. It contains no command, because the cluster must not decide what runs on this machine.
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Class, Note};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::step_warnings::warn_in_step;
+use serde::{Deserialize, Serialize};
 
+use crate::api;
 use crate::api::lease::{self, AFTER, Content};
+use crate::args;
 use crate::host::hash;
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
 
 /// After so many attempts, a step continues without its record. The work of the user may be what brings the API back.
 const ATTEMPTS: u32 = 4;

@@ -1,18 +1,19 @@
 //! Finds the leftovers that the API shows: those of nodes, of pods and of attachments.
 
+use engine::inventory::Node;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::session::Session;
-use serde::Deserializer;
+use serde::{Deserialize, Deserializer};
 
 use super::{Leftover, attachments};
-use crate::api::{LiveNode, PodObject, Source};
+use crate::api::{self, LiveNode, PodObject, Source};
 use crate::node::drain::pods::pods_on;
 use crate::node::drain::surge::REVISION;
 use crate::node_test;
 use crate::scheduling::cordon::{CORDONED, other_taints};
 use crate::scheduling::marks;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Leftovers, each with its node.
 type Found = Vec<(String, Leftover)>;

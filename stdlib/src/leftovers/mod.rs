@@ -19,16 +19,22 @@ mod release;
 
 use std::fmt;
 
+use engine::inventory::{Inventory, Node};
+use engine::problem::{Advice, Class, Finding, Note, Remedy};
 use indexmap::IndexMap;
+use runtime::action::{Context, Verb, verb};
+use runtime::failed_read::{OrLog, retried};
 use runtime::session::Session;
 
 use self::attachments::Unfinished;
-pub use self::in_api::{ReleasedPod, released_pods};
-use crate::checks::check;
+use crate::checks::{Findings, check, nameless};
 use crate::finding::LEFTOVER;
-use crate::host::together;
+use crate::host::{failure, together};
 use crate::packages::holds::HoldNote;
-use crate::verb::*;
+use crate::verb::{Result, and_more};
+use crate::{api, args};
+
+pub use self::in_api::{ReleasedPod, released_pods};
 
 fn hint() -> Advice {
     Advice::new("", Remedy::run("std/release", &[]), " cleans up the leftovers of earlier runs")

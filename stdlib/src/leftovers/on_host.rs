@@ -1,15 +1,20 @@
 //! Finds the leftovers on a host. One command lists kup's folders, and only their files lead to further questions.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::port::Command;
 use runtime::session::Session;
 
 use super::Leftover;
 use crate::components::etcd::member::STOPPED;
 use crate::etcd::static_pods;
-use crate::host::FOLDER;
+use crate::host::{FOLDER, Host, background, failure};
 use crate::node::service::{self, graceful_stop};
 use crate::packages::holds;
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How long a host has for its answers.
 const TIMEOUT: Duration = Duration::from_secs(45);

@@ -2,12 +2,22 @@
 //! The cordon comes last, and stays unless the node is healthy and passes its test.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Class, Failure, Reason};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::{Leftover, describe, in_api, on_host};
+use crate::api;
+use crate::args::{self, HealthScope, TryNodeArgs, VerbArgs, WaitHealthyArgs};
 use crate::etcd::static_pods;
 use crate::health::blame;
+use crate::host::Host;
 use crate::node::drain::{left_out, surge};
 use crate::node::old_workers;
 use crate::node::service::{ReturnToService, graceful_stop};
@@ -15,7 +25,7 @@ use crate::node::wait_healthy::WaitHealthy;
 use crate::node_test;
 use crate::node_test::step::{self, TryNode};
 use crate::scheduling::cordon;
-use crate::verb::*;
+use crate::verb::{Problem, Result, done, needs, pending, read_text};
 
 /// How long the step waits for a node that is not healthy. A static pod that has just started needs about a minute.
 const PATIENCE: Duration = Duration::from_secs(120);

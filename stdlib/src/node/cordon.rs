@@ -1,10 +1,16 @@
 //! `cordon`: makes a node unschedulable, and adds the ID of the run as an annotation in the same patch.
 //! kup only ever uncordons nodes that it has cordoned itself, also after a crash and from another host.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+
+use crate::api;
 use crate::args::node_of;
 use crate::node_test::baseline;
 use crate::scheduling::cordon::{CordonOwner, LEFT, cordon_owner, cordon_with, revert};
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
 
 pub(crate) struct Cordon;
 
@@ -36,6 +42,8 @@ impl Action for Cordon {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::{Cluster, context};
 

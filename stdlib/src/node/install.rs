@@ -1,10 +1,18 @@
 //! `install`: installs Kubernetes packages of one version, with their holds. Its undo also restarts the kubelet.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::if_available;
+
+use crate::args;
 use crate::components::configuration::CLUSTER;
+use crate::host::Host;
 use crate::node::restart_kubelet;
 use crate::packages::installation::{self, Before, Undone};
 use crate::packages::{Package, Packages, checked_name, kubernetes, old_packages};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
 
 pub(crate) struct Install;
 
@@ -113,8 +121,11 @@ fn names(cx: &Context) -> Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
+    use crate::verb::read_texts;
 
     const QUERY: &str = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet kubectl";
     const LIST: &str = "apt-cache madison kubelet kubectl";

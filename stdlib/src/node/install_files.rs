@@ -1,10 +1,17 @@
 //! `install` on a node without packages of Kubernetes: replaces its programs with the files of a release.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
+use crate::host::Host;
 use crate::host::binary::{self, version_of};
 use crate::node::{install, restart_kubelet};
 use crate::packages::KUBERNETES;
 use crate::packages::files::{download, kept, next, outdated};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
 
 /// Implements `install`.
 pub(crate) struct Install;

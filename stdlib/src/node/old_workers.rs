@@ -4,12 +4,18 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::inventory::Inventory;
 use futures::{StreamExt, TryStreamExt};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::port::Ports;
+use serde_json::{Value as Json, json};
 
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
+use crate::args;
 use crate::scheduling::cordon::{self, CordonOwner, OLD, cordon_owner, other_taints};
-use crate::verb::*;
+use crate::verb::{Result, count, done, needs};
 
 /// How many nodes are patched at the same time.
 const AT_ONCE: usize = 8;

@@ -2,15 +2,22 @@
 //! `docs/how-it-works.md` lists them.
 
 use dsl::program::Role;
+use dsl::value::Value;
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
+use engine::inventory::Inventory;
 use engine::plan::{Plan, Step};
 use runtime::session::Session;
 
 use super::service::closed_port::ClosedPort;
 use super::service::{self, old_server};
+use crate::args::{
+    DrainArgs, InstallRuntimeArgs, KubeadmApplyArgs, KubeadmUpgradeArgs, KubeletRestartArgs,
+    LeaveServiceArgs, RestartComponentArgs, VerbArgs,
+};
+use crate::host::Host;
+
 pub use crate::node_test::of_plan::node_ports;
-use crate::verb::*;
 
 /// The facts about a cluster on which such steps depend, and that its inventory does not have.
 #[derive(Clone, Debug, Default)]

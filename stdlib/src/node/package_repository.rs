@@ -5,10 +5,17 @@
 //!
 //! A repository with another layout, such as one in Nexus, stays as it is. The node must only offer the minor release.
 
+use async_trait::async_trait;
+use dsl::value::{Minor, Value};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
+use crate::host::Host;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::TrustedKey;
 use crate::packages::{Packages, Project, kubernetes, old_repository};
-use crate::verb::*;
+use crate::verb::{Result, done, needs, needs_with};
 
 /// The verb for the repository of a project.
 pub(crate) struct PackageRepository(pub(crate) Project);
@@ -155,6 +162,8 @@ async fn has(packages: &Packages<'_>, project: Project, minor: Minor) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
     use crate::testing::fixture::{Fixture, perform};

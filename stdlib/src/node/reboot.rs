@@ -4,13 +4,20 @@
 //! Before the reboot, kup writes the old boot ID to a file on the node. After a crash, another
 //! process can therefore see whether the reboot has happened, and no node is rebooted twice.
 
-use runtime::port::ShellError;
-use serde::Serialize;
+use std::time::Duration;
 
-use crate::health;
-use crate::host::FOLDER;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, ShellError};
+use serde::{Deserialize, Serialize};
+
+use crate::args::{RebootArgs, VerbArgs};
+use crate::host::{FOLDER, Host, background, failure};
 use crate::packages::needs_reboot;
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with, pending};
+use crate::{api, handle, health};
 
 /// The file with the ID of the current boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -105,9 +112,12 @@ fn marker(cx: &Context) -> String {
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+
     use super::*;
     use crate::packages::kernels::RELEASE;
     use crate::testing::fixture::{self, Fixture, perform};
+    use crate::verb::record;
 
     const MARKER: &str = "/var/lib/kup/r1-a2906e1d50.boot";
 

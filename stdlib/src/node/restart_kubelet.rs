@@ -5,17 +5,26 @@
 //! process ended. On a control plane node, a new minor release of the kubelet restarts all static pods. Use `wait
 //! healthy` to wait for them before changing the next node.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::{Class, Failure};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
-use serde::Serialize;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::{OrLog, if_available, retried};
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
 
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
+use crate::handle;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
 use crate::host::unit_log::with_journal;
-use crate::host::{freshness, systemd};
+use crate::host::{Host, failure, freshness, systemd};
 use crate::node::service::graceful_stop;
-use crate::verb::*;
+use crate::verb::{Problem, Result, needs, next_poll, pending, with_fields};
 
 /// The systemd unit.
 const KUBELET: &str = "kubelet";

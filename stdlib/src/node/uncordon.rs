@@ -1,8 +1,15 @@
 //! `uncordon`: makes a node schedulable again if kup cordoned it.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::Note;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+
 use crate::node::drain::surge;
 use crate::scheduling::cordon::{self, CordonOwner, LEFT};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
+use crate::{api, args};
 
 pub(crate) struct Uncordon;
 
@@ -51,6 +58,8 @@ fn left_cordoned(node: &str) -> Note {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::{Cluster, context};
 

@@ -1,9 +1,15 @@
 //! `wait applications`: waits until all that worked before the drain of a node works again.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+
 use crate::applications::recovery::{self, moved};
 use crate::applications::wait::next_wait;
 use crate::applications::{Drains, Watch};
-use crate::verb::*;
+use crate::args;
+use crate::verb::{Result, needs, pending};
 
 pub(crate) struct WaitApplications;
 

@@ -1,12 +1,20 @@
 //! `wait gpus`: waits until a node offers its GPUs again after a restart of the kubelet. The node is Ready after a second,
 //! but the device plugin must register again. After a reboot, the driver is also built and loaded first, which takes minutes.
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use std::time::Duration;
 
-use crate::api::Source;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Failure, Reason};
+use k8s_openapi::api::core::v1::{Node, Pod};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+
+use crate::api::{self, Source};
+use crate::args;
 use crate::health::pod::not_ready;
 use crate::inventory::{self, devices};
-use crate::verb::*;
+use crate::verb::{Problem, Result, count, done, needs, pending, steady};
 
 /// How often the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -97,6 +105,8 @@ pub(crate) fn is_vendors(pod: &Pod) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use serde_json::json;
 
     use super::*;
     use crate::testing::fixture::Fixture;

@@ -4,16 +4,25 @@
 //! kup does not know what a command, a script or a file of the user does. After one on a control plane node or an etcd host,
 //! the checks are stricter and last longer.
 
-use serde::Serialize;
+use std::time::Duration;
 
-use crate::api::Source;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::{Inventory, Node};
+use engine::problem::{Culprit, Failure, Note, Reason};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{self, Source};
 use crate::applications::Watch;
 use crate::applications::recovery::node::problem_of_node;
+use crate::args::{self, HealthScope, VerbArgs, WaitHealthyArgs};
+use crate::handle;
 use crate::health::cluster::Rollouts;
 use crate::health::kubelet_service::{Service, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
-use crate::host::rancher;
-use crate::verb::*;
+use crate::host::{Host, rancher};
+use crate::verb::{Problem, Result, duration_value, needs, next_poll, pending};
 
 /// How long the rollouts of a cluster may make no progress before the step fails. There is no limit
 /// for their total duration, because it depends on the number of nodes.
@@ -266,6 +275,9 @@ struct History {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use engine::problem::Class;
+    use serde_json::{Value as Json, json};
 
     use super::*;
     use crate::testing::fixture::Fixture;

@@ -3,18 +3,28 @@
 //! until it is Ready, and the next node must not be drained during this time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
 
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::applications::Watch;
 use crate::applications::recovery::owners::judge_owners;
 use crate::applications::wait::Verdict;
+use crate::args;
 use crate::health::blame;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
-use crate::verb::*;
+use crate::verb::{
+    Problem, Result, and_more, count, done, ending_with, is_last_check, needs, number, pending, record,
+    steady, texts,
+};
 
 /// How often the pods are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -166,6 +176,8 @@ async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

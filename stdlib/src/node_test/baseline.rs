@@ -1,16 +1,24 @@
 //! Takes the baseline of a node: its facts before its first change. The journal has it for a resumed run, and an annotation has
 //! it for the run after an abort.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
 use engine::node_test::{Facts, Tested};
-use serde::Serialize;
+use engine::problem::{Advice, Class, Failure};
+use runtime::action::Context;
+use runtime::failed_read::if_available;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 
 use super::compare::PATIENCE;
 use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
 use super::look::{self, Extras, Look, untested};
 use super::turn::Turn;
 use super::{Tester, cluster, host_ports, in_api, pod, ports, recent, registries};
+use crate::api;
 use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How long one attempt may take. A healthy node needs a few seconds.
 const LIMIT: Duration = Duration::from_secs(60);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::time::Duration;
 
 use engine::node_test::Facts;
 use engine::plan::effects::{self, Answer};
@@ -17,7 +18,8 @@ use super::look::Look;
 use super::reach::REFUSED;
 use super::registries::{self, LOGIN};
 use super::turn::Asked;
-use crate::verb::*;
+use crate::verb::first_of;
+use crate::{api, document};
 
 /// How long something may be missing. A network plugin needs some seconds after a boot.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);

@@ -1,5 +1,7 @@
 //! Says where to look after each kind of regression.
 
+use engine::inventory::Node;
+
 use super::compare::Loss;
 use super::facts::{
     ADDRESS, API, CLOCK, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, HOST,
@@ -7,7 +9,6 @@ use super::facts::{
     REACHED_PORT, REGISTRY, RESOURCE, ROUTE, RUNTIME, SECOND_ADDRESS, SERVICE, SERVICE_UPDATES, TEST,
     TO_OTHER_NODE,
 };
-use crate::verb::*;
 
 /// More hints would push the next commands off the screen.
 const MOST_HINTS: usize = 3;
@@ -105,6 +106,8 @@ fn runtime_unit(node: &Node) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn hint(facts: &[(&'static str, &str)]) -> String {

@@ -5,9 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use kube::api::ListParams;
+use runtime::port::Command;
+use serde_json::Value as Json;
 
-use crate::scripts;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
+use crate::{api, scripts};
 
 /// A cluster can have more local volumes than fit into one command line.
 const PATHS_PER_COMMAND: usize = 500;

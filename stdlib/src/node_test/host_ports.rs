@@ -1,11 +1,16 @@
 //! Finds the HTTP ports that DaemonSets open on a node, such as those of an ingress controller. The kubelet probes them from the
 //! node itself, so their pods stay Ready behind a firewall that drops all clients.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
 use k8s_openapi::api::core::v1::PodSpec;
+use runtime::action::Context;
+use serde_json::json;
 
 use super::ports::{HTTP_PORTS, is_http};
-use crate::api::Source;
-use crate::verb::*;
+use crate::api::{self, Source};
+use crate::verb::{Result, first_of};
 
 /// The maximum number of host ports for one node.
 const MOST: usize = 8;

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
 use k8s_openapi::api::core::v1 as core;
+use runtime::action::Context;
+use serde_json::Value as Json;
 
 use super::facts::{self, CSI, DEVICE, HANDLER, NODE_OBJECT, RESOURCE, SYSTEM};
 use super::look::Look;
+use crate::api;
 use crate::inventory::devices;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The facts in `status.nodeInfo`, each with its field. The version of the kubelet is not among them, because the plan shows it.
 const VERSIONS: [(&str, &str); 3] = [

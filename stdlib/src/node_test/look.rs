@@ -2,14 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::inventory::Node;
 use engine::node_test::Facts;
+use runtime::action::Context;
 
 use super::facts::{self, CSI, CSI_SOCKET, FAILED, HOST_PORT, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
 use super::host_ports::HostPort;
 use super::ports::{self, NodePort};
 use super::reach::Reached;
 use super::{in_api, network, on_host, pod, registries, settings};
-use crate::verb::*;
+use crate::api;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// What kup has seen of a node.
 #[derive(Default)]

@@ -57,16 +57,21 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use async_trait::async_trait;
 use dsl::program::{Kind, Role};
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::event::Event;
+use engine::inventory::Node;
 use engine::node_test::{Notes, Tested};
 use engine::plan::effects::Change::{Disks, Reboot, Start, Swap};
 use engine::plan::effects::{Answer, Effects};
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::Finding;
 use futures::future::BoxFuture;
+use runtime::action::Context;
 use runtime::applications::OnWait;
+use runtime::failed_read::OrLog;
 use runtime::local_files;
 use runtime::node_tests::{Moment, NodeTests, TestedRun};
 use runtime::session::Session;
@@ -75,7 +80,8 @@ use self::cluster::Checkpoints;
 use self::facts::{AT_BOOT, MOUNT};
 use self::recent::Recent;
 use self::turn::Turn;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// Fails if a node would not return from a kubelet restart, or from a boot. It belongs to a higher layer. The flags say whether
 /// the node boots, and whether this boot may end its swap.

@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use engine::inventory::Node;
 use engine::node_test::Facts;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
 
 use super::facts::{
     self, API, DNS, FAILED, FROM_OTHER_NODE, LARGE_PACKETS, LIMIT, LOGS, MTU, NAME_SERVER, OK,
@@ -15,8 +20,9 @@ use super::look::Look;
 use super::on_host::Tools;
 use super::pod::Running;
 use super::reach::{self, CLOSED_PORT, Target, Try};
-use crate::scripts;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
+use crate::{api, scripts};
 
 /// How long kup waits for the log of the pod.
 const ANSWER_LIMIT: Duration = Duration::from_secs(4);

@@ -2,15 +2,22 @@
 //! different machines, so only what both must offer counts, and not how large they are.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::{Inventory, Node};
 use engine::node_test::Facts;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::session::Session;
 
 use super::facts::{DEVICE, RESOURCE, TEST_POD};
 use super::step;
 use super::verdict::History;
+use crate::args::{self, TryNewNodeArgs, VerbArgs};
 use crate::inventory::{self, is_gpu};
-use crate::verb::*;
+use crate::verb::{Result, done, needs, pending};
+use crate::{api, handle};
 
 /// How often kup looks for a new node that is Ready.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

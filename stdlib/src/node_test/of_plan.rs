@@ -1,8 +1,12 @@
 //! What the plan says about the node tests: what they connect to, cannot test, or will probably find. None of this blocks the run.
 
+use engine::inventory::Node;
 use engine::node_test::Facts;
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
 use runtime::session::Session;
 
 use super::compare::STORAGE_SERVICES;
@@ -11,10 +15,12 @@ use super::host_paths::{HostPaths, is_within};
 use super::look::untested;
 use super::on_host::{self, Tools};
 use super::{host_ports, in_api, pod, policy, ports, turn};
+use crate::api;
 use crate::applications::admission::failed_webhook;
+use crate::checks::nameless;
 use crate::finding::LOST_AT_BOOT;
-use crate::host::together;
-use crate::verb::*;
+use crate::host::{Host, failure, together};
+use crate::verb::{Result, first_of};
 
 /// The checks before a reboot judge the disks of these directories, and what is mounted below them belongs to pods.
 const OF_KUBERNETES: [&str; 7] = [

@@ -4,12 +4,16 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use engine::node_test::Facts;
+use runtime::action::Context;
+use runtime::port::Command;
+use serde_json::Value as Json;
 
 use super::facts::{self, HOST, MOUNT, PORT, ROUTE, SERVICE, SERVICE_UPDATES, TEST_POD};
 use super::look::{Look, untested};
 use super::recent;
-use crate::scripts;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
+use crate::{api, scripts};
 
 /// The programs whose ports count, as the kernel names them. The user's applications come and go with their pods.
 const OF_EACH_NODE: [&str; 4] = ["kubelet", "kube-proxy", "containerd", "crio"];
@@ -223,6 +227,8 @@ fn is_remote(address: &IpAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -1,8 +1,14 @@
 //! How a node test ends: what a pass reports, what a failure says, and which regressions the user has accepted.
 
+use dsl::value::Value;
 use engine::applications::{NO_TRAFFIC, Noted, Traffic};
 use engine::event::Event;
+use engine::inventory::Node;
 use engine::node_test::{Facts, Tested};
+use engine::problem::{Culprit, Failure, Finding};
+use runtime::action::{Context, Progress};
+use runtime::failed_read::{OrLog, retried};
+use serde_json::json;
 
 use super::compare::Loss;
 use super::facts::{
@@ -11,11 +17,12 @@ use super::facts::{
 };
 use super::verdict::Verdict;
 use super::{Tester, hints, in_api, new_node};
+use crate::api;
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
-use crate::host::unit_log;
+use crate::host::{Host, failure, unit_log};
 use crate::scheduling::balancers;
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// The directories in which container runtimes keep images, which a node can pull again.
 const IMAGE_STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];

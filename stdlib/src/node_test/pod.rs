@@ -3,19 +3,24 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use engine::inventory::Node;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use kube::core::Request;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
 use runtime::session::Session;
+use serde_json::{Value as Json, json};
 
 use super::Tester;
 use super::facts::{self, ADDRESS, FULL, POD, TEST_POD, subject_of};
 use super::look::Look;
-use crate::api::TEST_POD as MARK;
+use crate::api::{self, TEST_POD as MARK};
 use crate::health::pod as health;
 use crate::host::hash;
-use crate::verb::*;
+use crate::verb::{Result, next_poll};
 
 /// The beginning of the name of each test pod.
 pub(crate) const PREFIX: &str = "kup-test-";

@@ -5,13 +5,19 @@ use std::sync::atomic::Ordering;
 
 use engine::event::Event;
 use engine::node_test::Facts;
+use engine::problem::Finding;
 use kube::api::ListParams;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use serde_json::{Value as Json, json};
 
 use super::facts::{self, API, DNS, FAILED, FROM_OTHER_NODE, TEST, TO_OTHER_NODE};
 use super::{Tester, outcome, pod};
-use crate::api::TEST_POD as LABEL;
+use crate::api::{self, TEST_POD as LABEL};
+use crate::checks::nameless;
+use crate::host::failure;
 use crate::scheduling;
-use crate::verb::*;
+use crate::verb::Result;
 
 const PATH: &str = "/apis/networking.k8s.io/v1/namespaces/kube-system/networkpolicies";
 

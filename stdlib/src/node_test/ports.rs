@@ -4,14 +4,18 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use engine::inventory::Node;
 use kube::api::ListParams;
+use runtime::action::Context;
+use serde_json::Value as Json;
 
 use super::facts::{self, HOST_PORT, NODE_PORT, OK, PORT, REACHED_PORT};
 use super::look::{Extras, Look};
 use super::other_nodes;
 use super::reach::{self, Target, Try};
+use crate::api;
 use crate::scheduling::balancers;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The maximum number of NodePorts for one node.
 pub(super) const MOST: usize = 4;
@@ -138,6 +142,8 @@ fn tries(node: &Node, numbers: &[String]) -> Vec<Try> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn numbers(spec: Json) -> Vec<String> {

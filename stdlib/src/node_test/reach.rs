@@ -4,15 +4,20 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use engine::inventory::Node;
+use engine::problem::Failure;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use runtime::action::Context;
+use runtime::port::Command;
 
 use super::facts::{self, FAILED, FLAKY, OK};
 use super::other_nodes;
-use crate::host::dns;
+use crate::host::{Host, dns};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The connections to each target from a pod. With four targets, a loss of one in five goes unnoticed in one of 200 rounds.
 const FROM_POD: usize = 6;

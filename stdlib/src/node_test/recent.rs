@@ -3,15 +3,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
+use runtime::action::Context;
 use tokio::sync::Mutex;
 
 use super::host_paths::HostPaths;
 use super::ports::{self, NodePort};
 use super::survey::{self, Survey};
 use super::{Tester, in_api};
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// This is less than the time that a failing test waits, so a Service that has changed cannot fail a node.
 const SHORT: Duration = Duration::from_secs(60);

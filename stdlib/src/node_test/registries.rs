@@ -3,14 +3,21 @@
 
 use std::collections::BTreeMap;
 
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+
 use super::facts::{self, FAILED, OK, REGISTRY};
 use super::look::Look;
 use super::on_host::Tools;
 use super::other_nodes;
-use crate::api::{Source, registry_of};
+use crate::api::{self, Source, registry_of};
 use crate::applications::pre_cordon::pull::demands_credentials;
+use crate::host::{Host, failure};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The answer of a registry that wants a password. It is between [`OK`] and [`FAILED`].
 pub(super) const LOGIN: &str = "login";

@@ -5,14 +5,17 @@ use std::path::Path;
 use engine::node_test::Facts;
 use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, StepId};
+use engine::problem::Finding;
 use indexmap::{IndexMap, IndexSet};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 use runtime::local_files;
 
 use super::compare::STORAGE_SERVICES;
 use super::facts::{MOUNT, PORT, ROUTE, SERVICE};
 use super::{on_host, turn};
-use crate::host::together;
-use crate::verb::*;
+use crate::checks::nameless;
+use crate::host::{Host, failure, together};
 
 /// The groups of facts that an argument can name, each with the change that removes such a fact.
 const NAMED: [(&str, Change); 4] = [

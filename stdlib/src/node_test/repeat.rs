@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use engine::plan::Step;
+use runtime::action::{Context, Progress};
 use runtime::applications::OnWait;
+use runtime::failed_read::retried;
+use runtime::step_warnings::warn_in_step;
 
 use super::Tester;
 use super::step::poll_node;
 use super::verdict::History;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, handle};
 
 /// Compares a node once more with the baseline of a test that it has passed. Returns false if there is nothing to compare.
 pub(crate) async fn test_again(cx: &Context, test: &Step, waiting: OnWait<'_>) -> Result<bool> {

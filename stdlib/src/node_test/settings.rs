@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::Context;
+
 use super::facts::{self, CLOCK, KUBELET, OWN, OWN_KUBELET, RUNTIME};
 use super::look::Look;
 use super::on_host::Tools;
 use crate::components::containerd::Settings;
 use crate::components::settings::{Kubelet, etcd_data};
 use crate::document::leaves;
-use crate::host::facts::{self as queries, Query, TIME};
+use crate::host::facts::{Query, TIME};
 use crate::host::flags::MANIFESTS;
 use crate::host::runtimes::{CONTAINERD, Runtime};
-use crate::host::{hash, rancher};
-use crate::verb::*;
+use crate::host::{facts as queries, hash, rancher};
+use crate::verb::Result;
 
 /// The seconds by which a clock may differ. More than this breaks new certificates and tokens.
 const CLOCK_LIMIT: f64 = 30.0;
@@ -129,6 +133,8 @@ fn used_settings(file: &str, defaults: &str, in_use: &str) -> Option<BTreeMap<St
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

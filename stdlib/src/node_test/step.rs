@@ -1,14 +1,25 @@
 //! `try node`: compares a node with its facts from before its first change. Each poll is a new look, because much needs a moment
 //! after a restart.
 
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::{Inventory, Node};
+use engine::problem::{Culprit, Failure, Reason};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::failed_read::if_available;
+use runtime::step_warnings::warn_in_step;
+
 use super::compare::{Loss, PATIENCE};
 use super::facts::TEST;
 use super::verdict::{CLEAN_ROUNDS, History, Verdict};
 use super::{Tester, baseline, cluster, in_api, pod, recent};
-use crate::api::Source;
-use crate::health;
+use crate::api::{self, Source};
+use crate::args::{self, TryNodeArgs, VerbArgs};
 use crate::scheduling::cordon::{self, CordonOwner};
-use crate::verb::*;
+use crate::verb::{Result, done, first_of, needs, next_poll, pending};
+use crate::{handle, health};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 

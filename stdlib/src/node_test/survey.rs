@@ -3,10 +3,11 @@
 
 use futures::StreamExt;
 use indexmap::IndexMap;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 
 use super::facts::{self, API, FLAKY, FROM_OTHER_NODE, OK, POD, SECOND_ADDRESS, TEST};
 use super::look::{self, Look};
-use crate::verb::*;
 
 const AT_ONCE: usize = 20;
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use dsl::program::{Kind, Property, Role};
+use dsl::value::Value;
 use engine::claim::Name;
 use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
 use runtime::local_files;
 
 use crate::args::{InstallRuntimeArgs, TryNewNodeArgs, TryNodeArgs, VerbArgs};
-use crate::basics::*;
 
 /// What a plan does with one node.
 #[derive(Default)]

@@ -1,7 +1,13 @@
 //! Judges one look at a node: what it should show, which regressions count, and what remains untested.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
 use engine::node_test::{Before, Facts};
-use serde::Serialize;
+use engine::problem::Culprit;
+use runtime::action::Context;
+use runtime::step_warnings::warn_in_step;
+use serde::{Deserialize, Serialize};
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
 use super::facts::{
@@ -15,9 +21,12 @@ use super::turn::Asked;
 use super::{
     Tester, baseline, cluster, in_api, new_node, other_nodes, outcome, policy, ports, recent, registries,
 };
+use crate::args::{TryNodeArgs, VerbArgs};
 use crate::finding::LOST_FLAG;
+use crate::host::Host;
 use crate::scheduling::cordon::{CORDONED, LOST};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, handle};
 
 /// How many rounds in a row must pass after a failed one. A single one can be luck.
 pub(super) const CLEAN_ROUNDS: u32 = 3;

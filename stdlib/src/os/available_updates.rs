@@ -4,12 +4,19 @@
 
 use std::cmp::Reverse;
 
+use dsl::value::Value;
 use engine::plan::{Step, Work};
+use engine::problem::{Advice, Finding, Remedy};
+use runtime::action::Context;
+use serde::Deserialize;
 
+use crate::args::{OsUpgradeArgs, VerbArgs};
+use crate::checks::nameless;
 use crate::finding::RUNTIME;
-use crate::host::runtimes;
+use crate::handle;
+use crate::host::{Host, failure, runtimes};
 use crate::packages::{KUBERNETES, Package, Packages, dnf, is_rancher};
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// The names of kernel packages on distributions with rpm.
 const RPM_KERNELS: [&str; 9] = [
@@ -186,6 +193,8 @@ async fn new_minors(packages: &Packages<'_>, names: &[String], updates: &[Packag
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture};
 

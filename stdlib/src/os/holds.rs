@@ -1,10 +1,17 @@
 //! Finds the packages that an upgrade of the operating system must not change, and that nothing holds. An unplanned update of a
 //! kubelet may violate the version skew policy and break the node, and so may a new minor version of its runtime.
 
+use engine::inventory::Node;
+use engine::problem::Finding;
+use runtime::action::Context;
+
+use crate::args::{OsUpgradeArgs, VerbArgs};
+use crate::checks::Findings;
 use crate::finding::UNHELD_PACKAGES;
+use crate::host::Host;
 use crate::os::available_updates::{self, Updates};
 use crate::packages::{KUBERNETES, Packages, is_rancher};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Returns the packages that the command of the upgrade must leave out, or the finding that prevents it. kup cannot tell a script
 /// to leave out a package.

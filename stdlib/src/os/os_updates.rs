@@ -1,8 +1,13 @@
 //! `os updates`: returns how many operating system packages of a node have updates, and whether it needs a reboot.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::host::Host;
 use crate::os::available_updates::{self, Updates};
 use crate::packages::needs_reboot;
-use crate::verb::*;
+use crate::verb::{Result, needs, with_fields};
 
 pub(crate) struct OsUpdates;
 

@@ -1,14 +1,23 @@
 //! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages, and no runtime to another
 //! minor version.
 
-use serde::Serialize;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, Output};
+use serde::{Deserialize, Serialize};
 
+use crate::args::{self, OsUpgradeArgs, VerbArgs};
+use crate::checks::Findings;
 use crate::commands::run_script;
 use crate::finding::UNHELD_PACKAGES;
+use crate::handle;
+use crate::host::{Host, background};
 use crate::os::available_updates::{self, Summary, Updates};
 use crate::os::holds;
 use crate::packages::{Packages, needs_reboot};
-use crate::verb::*;
+use crate::verb::{Result, needs_with, with_fields};
 
 const WHAT: &str = "the upgrade";
 
@@ -105,6 +114,9 @@ async fn ended(packages: &Packages<'_>, before: Summary, output: &Output) -> Res
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture, perform};
 

@@ -1,5 +1,9 @@
 //! apt, on Debian and Ubuntu.
 
+use async_trait::async_trait;
+use engine::problem::{Class, Failure};
+use runtime::port::{Command, Output};
+
 use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::installable::{Ban, is_missing};
@@ -8,7 +12,8 @@ use super::tool::{Conventions, Search, Tool};
 use super::{
     CACHE, InstallMode, Package, Packages, Project, kernels, numbers, other_repository, query, words_of,
 };
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
 

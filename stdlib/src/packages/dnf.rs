@@ -1,13 +1,17 @@
 //! dnf 4 and dnf5, on Fedora, RHEL and similar systems. A hold is an entry of versionlock. An `exclude` is not a hold: kup
 //! disables it for single commands, so it is never lost.
 
+use async_trait::async_trait;
+use runtime::port::Command;
+
 use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
 use super::{InstallMode, Package, Packages, kernels, numbers, query, words_of};
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// Without `--refresh`, dnf skips metadata that has not expired (dnf(8), makecache).
 const UPDATE: &str = "dnf -q makecache --refresh";
@@ -363,6 +367,8 @@ impl Lock {
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture};
 

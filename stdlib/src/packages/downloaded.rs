@@ -1,10 +1,14 @@
 //! Finds a program of a release on a node, and runs it before it is installed. The program itself knows more than kup's
 //! tables, also if it is newer than they are.
 
-use crate::host::binary;
+use dsl::value::Version;
+use runtime::failed_read::if_available;
+use runtime::port::{Command, Output};
+
+use crate::host::{Host, binary, failure};
 use crate::packages::{Package, Packages, files};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The packages of one version in the cache of a package manager.
 pub(crate) struct Cache {

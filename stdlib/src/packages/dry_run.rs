@@ -1,9 +1,13 @@
 //! Asks the package manager whether an installation or a removal would succeed, without changing the node.
 
+use engine::problem::Failure;
+use runtime::port::{Command, Output};
+
 use super::format::Format;
 use super::{Packages, words_of};
+use crate::host::failure;
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Why a package manager refuses.
 #[derive(Debug, PartialEq, Eq)]

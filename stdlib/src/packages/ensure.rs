@@ -3,10 +3,18 @@
 //! An installation can bring dependencies. So the node keeps a list of all its packages from before the step, and one from after it.
 //! The undo reverses their difference, and nothing that happened later.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::PackageManager;
+use engine::problem::{Class, Failure};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::{OrLog, if_available};
+
 use super::format::Format;
 use super::{InstallMode, KUBERNETES, Package, Packages, Project, is_rancher, old_packages};
-use crate::host::FOLDER;
-use crate::verb::*;
+use crate::args::{EnsurePackagesArgs, VerbArgs};
+use crate::host::{FOLDER, Host, background};
+use crate::verb::{Result, done, needs_with, read_texts, record, texts};
 
 const WHAT: &str = "the package manager";
 

@@ -7,9 +7,18 @@
 //! install              PATH, PATH.previous     one rename replaces the program, and the old one stays for the way back
 //! ```
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use runtime::failed_read::if_available;
+
 use super::{KUBERNETES, Project, unowned};
+use crate::args;
 use crate::host::binary::{self, Binary, RELEASES, version_of};
-use crate::verb::*;
+use crate::host::{Host, background};
+use crate::verb::{Result, done, needs, needs_with};
 
 /// The file on a node with the address of its releases.
 const SOURCE: &str = "/var/lib/kup/releases";

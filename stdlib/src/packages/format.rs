@@ -1,7 +1,10 @@
 //! Asks dpkg or rpm what is installed. Several package managers share one of them.
 
+use runtime::port::Command;
+
 use super::{Package, query};
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// The format of packages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

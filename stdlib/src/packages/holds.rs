@@ -2,8 +2,8 @@
 //! `RUN-STEP.held`. So each such file names holds that kup must restore, whichever run has written it.
 
 use super::Packages;
-use crate::host::FOLDER;
-use crate::verb::*;
+use crate::host::{FOLDER, Host};
+use crate::verb::Result;
 
 /// The ending of the files.
 pub(crate) const ENDING: &str = "held";

@@ -3,12 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dsl::value::{Minor, Version};
+use engine::inventory::{Inventory, PackageManager};
+use engine::problem::Failure;
 use runtime::port::Ports;
 
 use super::repository::Repository;
 use super::{KUBERNETES, Package, Packages, Search, kubernetes, without_epoch};
-use crate::host::together;
-use crate::verb::*;
+use crate::host::{Host, failure, together};
+use crate::verb::Result;
 
 /// A rule of the package manager against one version of a package.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,14 +4,20 @@
 //! held packages to a file on the node first, and deletes the file after it has restored the holds. A step also takes over its
 //! packages from the files of earlier runs.
 
+use dsl::value::Value;
+use engine::problem::Failure;
 use indexmap::IndexMap;
-use serde::Serialize;
+use runtime::action::{Context, Progress};
+use runtime::failed_read::{OrLog, if_available};
+use runtime::port::Output;
+use serde::{Deserialize, Serialize};
 
 use super::holds::{self, HoldNote};
 use super::{InstallMode, Package, Packages, old_packages};
-use crate::host::FOLDER;
-use crate::host::background::Unit;
-use crate::verb::*;
+use crate::handle;
+use crate::host::background::{self, Unit};
+use crate::host::{FOLDER, Host};
+use crate::verb::{Result, text_fields};
 
 const WHAT: &str = "the installation";
 
@@ -330,6 +336,7 @@ pub(crate) fn from_versions(versions: Versions) -> Vec<Package> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::verb::{record, texts};
 
     #[test]
     fn the_undo_state_of_released_versions_is_read_and_written_as_it_was() {

@@ -1,7 +1,10 @@
 //! Compares the running kernel with those in /boot, because no package manager reports each new kernel.
 
+use runtime::port::Command;
+
 use super::numbers;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// The file with the version of the running kernel.
 pub(crate) const RELEASE: &str = "/proc/sys/kernel/osrelease";

@@ -1,7 +1,12 @@
 //! Lists the packages or files of Kubernetes that a step needs, without asking a repository.
 
+use runtime::action::Context;
+use runtime::download::Download;
+
 use super::{KUBERNETES, Packages, files};
-use crate::verb::*;
+use crate::args;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// <https://kubernetes.io/blog/2023/08/15/pkgs-k8s-io-introduction/>
 const REPOSITORIES: &str = "https://pkgs.k8s.io/core:";

@@ -1,15 +1,22 @@
 //! Uses the package manager of a node: installed and available packages, holds, installations and updates. Only this folder
 //! knows which one a node has. Versions are compared as Kubernetes versions, and never by a common prefix.
 
+use dsl::value::{Minor, Version};
+use engine::inventory::PackageManager;
+use engine::problem::Failure;
+use runtime::failed_read::OrLog;
+use runtime::port::{Command, Output};
+
 use self::format::Format;
+use self::repository::Repository;
+use self::tool::{Search, Tool};
+use crate::host::{Host, failure, words};
+use crate::verb::Result;
+
 pub use self::installation::released_holds;
 pub(crate) use self::project::Project;
-use self::repository::Repository;
 pub(crate) use self::tool::manager_of;
 pub use self::tool::manager_of_system;
-use self::tool::{Search, Tool};
-use crate::host::words;
-use crate::verb::*;
 
 mod apt;
 pub(crate) mod dnf;

@@ -2,20 +2,27 @@
 //! any drain. A step cannot check this itself, because the answer depends on the steps before it.
 
 use std::path::Path;
+use std::time::Duration;
 
 use dsl::program::{Kind, Property};
 use engine::claim::Name;
+use engine::inventory::Node;
 use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
+use runtime::action::Context;
+use runtime::failed_read::retried;
 use runtime::local_files;
 
 use super::Packages;
 use super::dry_run::{self, Refusal};
 use super::ensure::{names, of_user};
+use crate::args::{EnsurePackagesArgs, VerbArgs};
+use crate::checks::nameless;
 use crate::finding::PACKAGE;
-use crate::host::together;
-use crate::verb::*;
+use crate::host::{Host, together};
+use crate::verb::Result;
 
 /// How many nodes are asked at once. After a finding kup stops asking, so that a typo does not flood the mirror.
 const AT_ONCE: usize = 32;

@@ -1,12 +1,17 @@
 //! Keeps the files of the installed packages on a node, so that an undo needs no repository. A distribution removes a package from
 //! its repository when it publishes the next one, and a mirror may do the same.
 
+use engine::problem::{Class, Failure};
+use runtime::action::Context;
+use runtime::port::Command;
+
 use super::format::Format;
 use super::installation::find_in_index;
 use super::{InstallMode, Package, Packages, without_epoch};
 use crate::finding::NO_OLD_PACKAGE;
+use crate::host::failure;
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The folder with the files. When kup keeps a package, it deletes those versions of it that it has kept over 30 days ago.
 const FOLDER: &str = "/var/lib/kup/packages";

@@ -1,10 +1,14 @@
 //! Keeps the old repository file of a node for an undo. The journal has its `path` and its `content`. If it may have a login,
 //! it stays on the node instead, and the journal has the path of this `copy` and the old `minors`.
 
+use dsl::value::{Minor, Value};
+use engine::problem::Failure;
+use runtime::action::Context;
+
 use super::Project;
 use super::repository::Repository;
-use crate::host::{FOLDER, hash};
-use crate::verb::*;
+use crate::host::{FOLDER, Host, hash};
+use crate::verb::{Result, text_fields};
 
 /// Returns the state for the journal.
 pub(crate) fn state(cx: &Context, file: Repository) -> Value {

@@ -1,8 +1,10 @@
 //! Recognizes a failure of a package manager that comes from the repository of another vendor. The advice for the repository of Kubernetes,
 //! such as `key=fetch`, cannot help there.
 
+use engine::problem::Failure;
+
 use super::Project;
-use crate::verb::*;
+use crate::host::failure;
 
 /// The beginnings of the lines in which apt, dnf and zypper name the address of a repository that has failed.
 const ERRORS: [&str; 7] =

@@ -5,10 +5,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use dsl::value::Minor;
+use engine::problem::Failure;
+use runtime::port::Command;
+
 use super::tool::Conventions;
 use super::{Packages, Project};
-use crate::host::{try_together, words};
-use crate::verb::*;
+use crate::host::{Host, failure, try_together, words};
+use crate::verb::Result;
 
 /// The file that configures the repository of a project.
 #[derive(Clone, Debug, PartialEq)]
@@ -305,6 +309,8 @@ fn is_comment(line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture};
 

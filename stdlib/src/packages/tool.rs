@@ -1,11 +1,17 @@
 //! What kup needs from a package manager, and the list of distributions. `apt.rs`, `dnf.rs` and `zypper.rs` implement it.
 
+use async_trait::async_trait;
+use dsl::value::Minor;
+use engine::inventory::PackageManager;
+use runtime::port::{Command, Output};
+
 use super::dry_run::Refusal;
 use super::format::Format;
 use super::installable::Ban;
 use super::repository::Repository;
 use super::{InstallMode, Package, Packages, apt, dnf, zypper};
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// The distributions that kup knows: the ID in /etc/os-release, a part of the name that a node reports, and the package manager.
 /// `suse` is missing, because systems with a read-only root, such as SLE Micro, have this ID too.

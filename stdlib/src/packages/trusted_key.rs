@@ -1,13 +1,22 @@
 //! The signing key that a node trusts for the packages of a project: finds it, and renews it before it expires. apt has it in a
 //! file. dnf and zypper have it in the database of rpm, and dnf does not import a renewed copy (kubernetes/release#3840).
 
+use std::time::Duration;
+
+use dsl::value::{Minor, Version};
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+use runtime::step_warnings::warn_in_step;
+
 use super::format::Format;
 use super::repository::Repository;
 use super::signing_key::{Keyring, signed_at};
 use super::tool::Conventions;
 use super::{Packages, Project, apt, numbers};
-use crate::host::FOLDER;
-use crate::verb::*;
+use crate::host::{FOLDER, Host, failure};
+use crate::verb::Result;
 
 /// How long before its expiry a key is reported and replaced. This is enough time for every node of a large cluster.
 pub(crate) const SOON: Duration = Duration::from_secs(30 * 24 * 3600);

@@ -1,13 +1,18 @@
 //! zypper, on SLES and openSUSE Leap. A hold is a lock with the plain name of a package. zypper ignores `exclude` in the file of
 //! a repository. All answers and exit codes are those of zypper 1.14.42; see `tests/tools/zypper.rs`.
 
+use async_trait::async_trait;
+use engine::problem::Failure;
+use runtime::port::{Command, Output};
+
 use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
 use super::{CACHE, InstallMode, Package, Packages, kernels, words_of};
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// Exit codes above 100 only inform (zypper(8), 'Exit codes').
 const REBOOT_NEEDED: i32 = 102;

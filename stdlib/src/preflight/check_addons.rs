@@ -3,19 +3,26 @@
 
 use std::collections::BTreeSet;
 
+use dsl::value::Minor;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Note, Remedy};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::ObjectMeta;
+use runtime::action::Context;
+use serde::Deserialize;
 
 use super::listing;
-use crate::api::{images_of, without_tag};
+use crate::api::{self, images_of, without_tag};
+use crate::args;
+use crate::checks::Findings;
 use crate::components::installers::is_kubeadm;
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
 use crate::release::{Dated, numbers};
 use crate::scheduling::kured::reboots;
-use crate::verb::*;
+use crate::verb::Result;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -265,10 +272,12 @@ impl Addon {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::Fixture;
     use crate::testing::named;
-    use serde_json::json;
 
     async fn check(image: &str, to: &str, untested: &str) -> Result<String, String> {
         let fixture = Fixture::default();

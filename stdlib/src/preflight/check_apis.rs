@@ -5,11 +5,17 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use dsl::value::Minor;
+use engine::problem::{Failure, Note};
+use runtime::action::Context;
 use runtime::file;
+use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::finding::REMOVED_API;
 use crate::preflight::removed_apis::{self, TABLE};
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{args, document};
 
 const VERSION: &str = "apiVersion";
 

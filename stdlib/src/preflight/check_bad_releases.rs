@@ -1,9 +1,15 @@
 //! `check bad releases`: checks that the target is not a release with known serious bugs.
 
+use dsl::value::Version;
+use engine::problem::Note;
+use runtime::action::Context;
+
+use crate::args;
+use crate::checks::Findings;
 use crate::finding::BAD_RELEASE;
 use crate::release::Weight;
 use crate::release::bad_releases::{TABLE, bugs_of};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Implements `check bad releases`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {

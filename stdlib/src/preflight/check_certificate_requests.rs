@@ -1,11 +1,15 @@
 //! `check certificate requests`: checks that no certificate signing request, for example of a kubelet, waits for approval.
 
+use engine::problem::{Class, Failure, Note};
 use jiff::SignedDuration;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
+use runtime::action::Context;
 
 use super::listing;
+use crate::checks::Findings;
 use crate::finding::CERTIFICATE_REQUEST;
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
+use crate::{api, args};
 
 /// Controllers approve requests within this time, so younger requests are ignored.
 const APPROVAL_TIME: SignedDuration = SignedDuration::from_secs(60);

@@ -1,11 +1,19 @@
 //! `check certificates`: checks that the certificates of every control plane node, and their CAs,
 //! are valid for long enough. An upgrade renews the certificates, but never the CAs and kubelet.conf.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
+use engine::problem::{Advice, Note, Remedy};
+use runtime::action::Context;
+
+use crate::args;
+use crate::checks::{Findings, nameless};
 use crate::components::settings::Kubelet;
-use crate::host::{facts, try_together};
+use crate::host::{Host, facts, try_together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(super) const AUTHORITY: &str = "kubeadm does not renew CA certificates: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
 

@@ -3,14 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dsl::value::Value;
+use engine::problem::{Class, Finding, Note};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use runtime::action::Context;
 
-use crate::checks::MOST_NAMED;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::drain_forecast::{self, BudgetOutlook, for_the_run, read_budgets};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{expected, spare_one, why_exhausted};
-use crate::verb::*;
+use crate::verb::{Result, first_of, read_texts};
+use crate::{api, args};
 
 /// The hint for pods that fit on no other node.
 const ADD_NODE: &str = "add a node that can run them";

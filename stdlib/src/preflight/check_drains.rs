@@ -1,17 +1,22 @@
 //! `check evictions` and `check drains`: find what stops or blocks the drains of an upgrade, for a playbook that has no such
 //! drains, or that decides about them only during the run.
 
-use dsl::value::Batch;
+use dsl::value::{Batch, Value};
+use engine::inventory::Node;
 use engine::plan;
+use engine::problem::{Advice, Failure, Note};
 use futures::{StreamExt, TryStreamExt};
 use indexmap::{IndexMap, IndexSet};
+use runtime::action::Context;
 
-use crate::checks::MOST_NAMED;
+use crate::api;
+use crate::args::{self, DrainArgs, VerbArgs};
+use crate::checks::{Findings, MOST_NAMED, nameless};
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
 use crate::node::drain::losses::Losses;
 use crate::node::drain::permissions::Permissions;
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// How many nodes are read at the same time.
 const AT_ONCE: usize = 32;

@@ -1,15 +1,23 @@
 //! `check etcd`: checks that kup knows the host of every etcd member, that etcd is healthy, and that its release can be upgraded
 //! without losing data. Without this check, a missing member or an unknown etcd would only be noticed during the upgrade.
 
+use engine::inventory::Node;
+use engine::problem::{Class, Failure, Finding, Note};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+
+use crate::checks::{Findings, nameless};
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::{Etcd, ListedMember};
 use crate::etcd::releases::{self, Upgrade};
 use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
 use crate::health::{etcd, lost};
+use crate::host::Host;
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::etcd_servers;
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{api, args};
 
 /// Implements `check etcd`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -123,11 +131,13 @@ async fn without_snapshot_tool(cx: &Context, etcd: &Etcd, members: &[&Node]) -> 
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use engine::inventory::Inventory;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::Fixture;
     use crate::testing::{Cluster, context, servers, with};
-    use engine::inventory::Inventory;
-    use serde_json::json;
 
     const CTL: &str = "etcdctl --endpoints=http://e1:2379";
 

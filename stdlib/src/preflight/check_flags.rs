@@ -1,8 +1,14 @@
 //! `check flags`: checks that no component uses a flag, a feature gate, a plugin or a version of a configuration that
 //! the target no longer accepts. The component would exit immediately after the upgrade.
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::Note;
 use indexmap::IndexMap;
+use runtime::action::Context;
+use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{KUBEADM_CONFIGURATION, REMOVED_FLAG};
@@ -13,7 +19,8 @@ use crate::kubeadm::expected_pod;
 use crate::release::removed_flags::{
     GATES, KmsV1, TABLE, gate, gates_in, gone, of_component, of_flags, of_kubeadm,
 };
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{api, args, document};
 
 /// Implements `check flags`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -135,10 +142,12 @@ fn of_configuration(cluster: &Json, known: &[String], to: Minor) -> Vec<String> 
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use serde_json::json;
+
     use super::*;
     use crate::components::settings::tests::{SHOW, unit};
     use crate::testing::fixture::Fixture;
-    use dsl::value::Value;
 
     const APISERVER: &str = "spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --cloud-provider=external\n    - \
         --feature-gates=KMSv2=true,InPlacePodVerticalScaling=true\n    - --enable-admission-plugins=NodeRestriction,SecurityContextDeny\n";

@@ -4,12 +4,17 @@
 use std::io::Read;
 
 use base64::Engine;
+use engine::problem::Note;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
+use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::finding::HELM_RELEASE;
 use crate::preflight::removed_apis;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args, document};
 
 /// The maximum size of an unpacked release. The size of a Secret only limits the packed release.
 const MOST_BYTES: u64 = 64 * 1024 * 1024;

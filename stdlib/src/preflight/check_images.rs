@@ -3,15 +3,23 @@
 
 use std::collections::BTreeMap;
 
+use dsl::value::Minor;
+use engine::problem::Note;
+use runtime::action::Context;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
 use crate::components::settings::{self, Kubelet};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
-use crate::host::facts;
 use crate::host::runtimes::{CONTAINERD, Runtime};
+use crate::host::{Host, facts};
 use crate::kubeadm::registry::{self, DEFAULT, text};
 use crate::release::{self, Dated};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

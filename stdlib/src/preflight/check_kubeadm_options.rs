@@ -1,21 +1,28 @@
 //! `check kubeadm options`: checks that the target's kubeadm supports the options of the upgrade, does
 //! not reinstall or overwrite an add-on of the user, accepts the nodes, and talks to the same container runtime as the kubelet.
 
+use dsl::value::Version;
+use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
+use runtime::action::Context;
 use runtime::address::Address;
+use runtime::failed_read::OrLog;
+use serde_json::Value as Json;
 
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
+use crate::args;
+use crate::checks::{Findings, nameless};
 use crate::components::configuration::CLUSTER;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
-use crate::host::facts;
 use crate::host::runtimes::{self, Runtime};
+use crate::host::{Host, facts};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::upgrade::smooth;
 use crate::kubeadm::{installer, registry};
 use crate::preflight::check_machines::has_old_cgroups;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// An add-on that kubeadm manages.
 struct Addon {

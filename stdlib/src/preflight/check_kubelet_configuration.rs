@@ -1,18 +1,25 @@
 //! `check kubelet configuration`: checks that kubeadm would write the same configuration for each kubelet as the node has now.
 //! kubeadm builds it from the configuration stored in the cluster and a folder of patches. An upgrade loses manual changes on a node.
 
+use engine::inventory::Node;
+use engine::problem::{Failure, Note};
+use runtime::action::Context;
+use serde_json::{Value as Json, json};
+
+use crate::checks::Findings;
 use crate::components::configuration::{KUBELET, refuse_other_clusters};
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
 use crate::host::facts::{self, NamedCommand};
-use crate::host::try_together;
+use crate::host::{Host, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::kubelet_files::INSTANCE;
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::reconfigure::upload_configuration;
 use crate::kubeadm::{losses, options};
 use crate::preflight::check_machines::{SWAPS, has_swap};
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{api, args, document};
 
 /// While systemd-resolved runs, kubeadm sets `resolvConf` to this file, unless the configuration of the cluster has a value.
 /// kubernetes/kubernetes: cmd/kubeadm/app/componentconfigs/kubelet_unix.go.
@@ -214,6 +221,7 @@ fn is_unset(value: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
     use serde_json::json;
 
     use super::*;

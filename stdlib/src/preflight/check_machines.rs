@@ -4,6 +4,14 @@
 
 use std::collections::BTreeMap;
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::Note;
+use runtime::action::Context;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::{cgroup_driver, configuration, step};
 use crate::dated_table::{DatedTable, table};
@@ -11,13 +19,14 @@ use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::runtimes::Runtime;
-use crate::host::try_together;
+use crate::host::{failure, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::preflight::of_plan::boot::SELINUX_NOW;
 use crate::preflight::of_plan::start;
 use crate::preflight::tools;
 use crate::release::{Dated, numbers};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{args, document};
 
 /// The command that lists the active swap.
 pub(super) const SWAPS: NamedCommand = ("swaps", "cat /proc/swaps");

@@ -2,21 +2,28 @@
 //! now. kubeadm builds them from its ClusterConfiguration and a folder of patches, so an upgrade loses all other
 //! settings. Also reports copies of manifests in the folder, because the kubelet may run a copy instead.
 
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use indexmap::{IndexMap, IndexSet};
+use runtime::action::Context;
+use runtime::port::Command;
+use serde_json::Value as Json;
 
+use crate::checks::Findings;
 use crate::components::configuration::{self, CLUSTER};
 use crate::components::settings;
 use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIFEST};
 use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::flags::MANIFESTS;
-use crate::host::try_together;
+use crate::host::{Host, try_together};
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::reconfigure::upload_configuration;
 use crate::kubeadm::{manifest, options, own_flags};
 use crate::node::service::member_list;
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{api, args, document};
 
 const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
 
@@ -344,6 +351,7 @@ fn differences<'a>(
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
     use serde_json::json;
 
     use super::*;

@@ -1,11 +1,16 @@
 //! `check nodes ready`: checks that every node is Ready, still has its kubelet, and has no resource pressure. A plan also
 //! shows the leftovers of earlier runs with this check, because nearly each playbook has it.
 
+use engine::problem::{Class, Failure, Note};
+use runtime::action::Context;
+
+use crate::checks::{Findings, nameless};
 use crate::finding::NODE_NOT_READY;
 use crate::health::lost::Absence;
 use crate::health::{self, heartbeat};
-use crate::leftovers;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::{Result, count};
+use crate::{api, args, leftovers};
 
 /// Implements `check nodes ready`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {

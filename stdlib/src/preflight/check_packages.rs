@@ -4,16 +4,24 @@
 //! repository. The check also verifies that the signing key of the repository has not expired, which otherwise
 //! only the package manager would report.
 
+use dsl::value::Version;
+use engine::inventory::{Inventory, Node, PackageManager};
+use engine::problem::{Advice, Class, Failure, Finding, Note, Remedy};
+use runtime::action::Context;
+use runtime::failed_read::if_available;
+
+use crate::args;
+use crate::checks::Findings;
 use crate::components::installers::is_kubeadm;
 use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
-use crate::host::{binary, rancher, together};
+use crate::host::{Host, binary, rancher, together};
 use crate::node::package_repository;
 use crate::packages::installable::Installable;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::{SOON, TrustedKey};
 use crate::packages::{Packages, files, other_channel, unowned};
 use crate::release::Weight;
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
 const OTHER_TOOL: &str = "upgrade these nodes with the tool that installed them; kup only replaces a \

@@ -4,10 +4,17 @@
 
 use std::collections::BTreeMap;
 
+use dsl::value::Minor;
+use engine::inventory::Node;
+use engine::problem::Note;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
+use runtime::action::Context;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use super::listing;
+use crate::checks::Findings;
 use crate::components::component::server_address;
 use crate::components::installers::is_kubeadm;
 use crate::components::settings;
@@ -17,7 +24,8 @@ use crate::host::flags::SERVER_MANIFEST;
 use crate::host::quote::quoted_if_needed;
 use crate::host::try_together;
 use crate::preflight::removed_apis::{self, Removed};
-use crate::verb::*;
+use crate::verb::{Result, count};
+use crate::{api, args, document};
 
 /// The time after which the counters of an apiserver are reliable. Nightly jobs and some operators send requests only once a day.
 const RELIABLE_AFTER: f64 = 24.0 * 3600.0;
@@ -250,10 +258,12 @@ async fn stored(kube: &kube::Client, refuse: bool, findings: &mut Findings) -> R
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::Fixture;
     use crate::testing::named;
-    use serde_json::json;
 
     const USED: &str = "apiserver_requested_deprecated_apis{group=\"resource.k8s.io\",removed_release=\"1.34\",resource=\"resourceclaims\",subresource=\"\",version=\"v1alpha3\"} 1\n";
     const STARTED: &str = "process_start_time_seconds 1.7e+09\n";

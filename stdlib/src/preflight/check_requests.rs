@@ -3,11 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use engine::problem::Note;
 use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
+use runtime::action::Context;
 
-use crate::checks::MOST_NAMED;
-use crate::verb::*;
+use crate::checks::{Findings, MOST_NAMED};
+use crate::verb::{Result, count, first_of};
 use crate::workload::Workload;
+use crate::{api, args};
 
 /// Implements `check requests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -55,6 +58,7 @@ fn has_requests(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
     use serde_json::json;
 
     use super::*;

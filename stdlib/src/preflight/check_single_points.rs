@@ -1,12 +1,15 @@
 //! `check single points`: reports components that have only one replica, and are therefore unavailable while their node is upgraded.
 
+use engine::problem::Note;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use runtime::action::Context;
 
 use super::listing;
-use crate::checks::MOST_NAMED;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::finding::SINGLE_POINT;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
+use crate::{api, args};
 
 /// Implements `check single points`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -58,9 +61,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::{Cluster, context, named};
-    use serde_json::json;
 
     fn workload(cluster: &Cluster, kind: &str, namespace: &str, name: &str, replicas: i32) {
         let spec = json!({ "replicas": replicas, "selector": {}, "serviceName": name, "template": {} });

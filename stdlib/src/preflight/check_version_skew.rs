@@ -1,16 +1,21 @@
 //! `check version skew`: checks that the cluster can be upgraded to the target. An upgrade goes up by one minor
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
+use dsl::value::{Minor, Version};
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use jiff::civil::Date;
+use runtime::action::Context;
 
+use crate::args::{self, UpgradeRange, VerbArgs, VersionSkewArgs};
 use crate::components::configuration::CLUSTER;
 use crate::components::installers::is_kubeadm;
 use crate::finding::{KUBELET_TOO_NEW, PRE_RELEASE, VERSION_SKEW};
-use crate::inventory;
 use crate::kubeadm::{emulation, installer};
 use crate::release::RELEASES;
 use crate::release::skew::{apiservers, lag, unknown_apiserver, versions};
-use crate::verb::*;
+use crate::verb::{Result, timestamp};
+use crate::{api, inventory};
 
 /// Implements `check version skew`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -268,6 +273,9 @@ fn notes(cluster: &Inventory, low: &Version, to: &Version, today: Option<Date>) 
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+    use engine::inventory::Node;
+
     use super::*;
     use crate::testing::{Cluster, context};
 

@@ -1,8 +1,12 @@
 //! `check webhooks`: checks that all required admission webhooks have ready endpoints. Without an
 //! endpoint, a required webhook rejects pods, nodes and leases in the middle of an upgrade.
 
+use engine::problem::{Class, Failure, Note};
+use runtime::action::Context;
+
+use crate::api;
 use crate::scheduling::webhooks::{REPAIR, findings};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Implements `check webhooks`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {

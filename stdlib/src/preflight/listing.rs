@@ -1,9 +1,12 @@
 //! Lists objects for a check whose permissions an older RBAC role can lack.
 
+use engine::problem::Finding;
 use kube::Api;
 use kube::api::ListParams;
 
-use crate::verb::*;
+use crate::api;
+use crate::checks::nameless;
+use crate::verb::Result;
 
 /// Calls `each` for all objects of the kind `K`. A check that is not strict continues without the permission, and gets a warning.
 pub(super) async fn each<K: api::Kind, T: api::Listed>(

@@ -3,11 +3,13 @@
 //! Other checks run their tools, and so find them missing: `check packages` the package manager and curl, and `check etcd`
 //! the tools of etcd.
 
+use engine::inventory::Node;
+
+use crate::checks::Findings;
 use crate::finding::MISSING_TOOL;
 use crate::host::facts::{self, Facts, Query};
 use crate::host::runtimes::Runtime;
 use crate::host::{quote, rancher};
-use crate::verb::*;
 
 /// The programs that each node needs, for downloads, installations and their undo.
 const ALWAYS: [&str; 9] = ["chmod", "find", "grep", "mkdir", "mv", "rm", "systemctl", "systemd-run", "tail"];
@@ -71,6 +73,8 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Finding;
+
     use super::*;
     use crate::testing::fixture::Fixture;
 

@@ -1,8 +1,10 @@
 //! The table of releases with known serious bugs.
 
+use dsl::value::Version;
+use serde::Deserialize;
+
 use crate::dated_table::{DatedTable, table};
 use crate::release::{Dated, Weight};
-use crate::verb::*;
 
 #[derive(Deserialize)]
 pub(crate) struct Table {

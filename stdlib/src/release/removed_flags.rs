@@ -1,11 +1,13 @@
 //! The table of the flags, feature gates and plugins that releases have removed, and which of them a component still has.
 
+use dsl::value::Minor;
 use indexmap::IndexMap;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use crate::dated_table::{DatedTable, table};
 use crate::host::flags::{self, Flags};
 use crate::release::Dated;
-use crate::verb::*;
 
 pub(crate) const GATES: &str = "feature-gates";
 

@@ -1,6 +1,8 @@
 //! The versions that the components of a cluster have, and how far they may be apart.
 
-use crate::verb::*;
+use dsl::value::{Minor, Version};
+use engine::inventory::{Inventory, Node};
+use engine::problem::Failure;
 
 /// Returns the failure for a cluster without the version of an apiserver.
 pub(crate) fn unknown_apiserver() -> Failure {

@@ -1,11 +1,14 @@
 //! The volumes that are attached to each node.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use k8s_openapi::api::storage::v1::VolumeAttachment;
+use runtime::action::Context;
+use serde::Deserialize;
 
-use crate::api::Spec;
-use crate::verb::*;
+use crate::api::{self, Spec};
+use crate::verb::Result;
 
 /// How long kup uses a list in a small cluster.
 const MAX_AGE: Duration = Duration::from_secs(1);

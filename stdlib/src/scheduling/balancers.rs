@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use kube::api::ListParams;
+use serde_json::Value as Json;
 
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// The label of an EndpointSlice that has the name of its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";

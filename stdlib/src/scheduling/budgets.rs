@@ -1,11 +1,12 @@
 //! Finds out why a disruption budget can never allow an eviction, and what helps. The check, the forecast and the drain all
 //! take their advice from here.
 
+use engine::problem::{Advice, Remedy};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use serde_json::{Value as Json, json};
 
 use crate::api;
-use crate::basics::*;
 
 /// The setting that lists the PDBs whose pods a drain may delete.
 const BYPASS: &str = "bypass_pdbs";

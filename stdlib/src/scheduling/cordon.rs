@@ -1,11 +1,14 @@
 //! Cordons and uncordons nodes. An annotation shows which cordons are those of kup.
 
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Taint;
+use runtime::action::Context;
+use serde_json::{Value as Json, json};
 
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
 use crate::args::node_of;
 use crate::scheduling::marks;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The key of the taint with which `mark old workers` marks a node.
 pub(crate) const OLD: &str = "kup.dev/old";

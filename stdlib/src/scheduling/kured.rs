@@ -1,10 +1,10 @@
 //! Finds kured, which drains and reboots nodes on its own.
 
+use engine::problem::Finding;
 use k8s_openapi::api::apps::v1::DaemonSet;
 
-use crate::api::{images_of, without_tag};
+use crate::api::{self, images_of, without_tag};
 use crate::finding::ADDON;
-use crate::verb::*;
 
 /// Warns about kured, which reboots nodes: a second control plane node may be away during the upgrade of another one. kured waits while its lock is taken.
 /// <https://kured.dev/docs/operation/#disabling-reboots>

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::{Value as Json, json};
+
 use crate::api::{LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
 use crate::scheduling::cordon;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The annotation with the keys that kup has added, separated by commas.
 const MARKS: &str = "kup.dev/marks";

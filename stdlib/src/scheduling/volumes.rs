@@ -5,9 +5,12 @@ use std::collections::HashMap;
 use k8s_openapi::api::core::v1::{
     Node, NodeSelector, ObjectReference, PersistentVolume, Pod, VolumeNodeAffinity,
 };
+use runtime::failed_read::if_available;
+use serde::Deserialize;
 
+use crate::api;
 use crate::scheduling::may_run;
-use crate::verb::{Deserialize, Result, api, if_available};
+use crate::verb::Result;
 
 /// The parts of a PersistentVolume that matter for drains.
 #[derive(Clone, Deserialize)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::problem::Finding;
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ServiceReference, ValidatingWebhook,
     ValidatingWebhookConfiguration,
@@ -10,10 +11,15 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta};
 use kube::api::{Api, ListParams};
+use runtime::failed_read::{OrLog, if_available};
+use runtime::step_warnings::warn_in_step;
+use serde::Deserialize;
 
+use crate::api;
+use crate::checks::Findings;
 use crate::finding::WEBHOOK;
 use crate::scheduling::selects;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 use crate::workload::Workload;
 
 /// A validating or mutating webhook.

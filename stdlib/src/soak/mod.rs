@@ -4,21 +4,27 @@
 mod moves;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use async_trait::async_trait;
 use engine::plan::{Plan, StepId};
+use engine::problem::Reason;
 use engine::soak::{Part, Phase, Report, Task};
+use runtime::action::Context;
 use runtime::applications::OnWait;
+use runtime::failed_read::{OrLog, retried};
 use runtime::node_tests::Moment;
 use runtime::session::Session;
 use runtime::soak::Soaker;
+use runtime::step_warnings::warn_in_step;
 
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::applications::Watch;
 use crate::applications::health::crashes;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::node_test::repeat;
-use crate::verb::*;
+use crate::verb::{Result, duration_value, first_of};
 
 /// The time between two looks for crashes, which send no request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -2,20 +2,23 @@
 //! taint, and evicts each chosen pod once. The scheduler may still prefer another node, so kup reports where the new pods are.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use engine::plan::Step;
 use engine::soak::{ChosenPod, Phase, Report};
+use runtime::failed_read::retried;
 
 use super::{MOST_NAMED, Soak};
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::applications::health::crashes;
 use crate::applications::{PodState, Watch, canary, title};
+use crate::args::DrainArgs;
 use crate::node::drain::eviction::{self, EvictionResult, Target};
 use crate::node::drain::losses::Losses;
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
-use crate::verb::*;
+use crate::verb::{Result, count, first_of, next_poll};
 
 /// How long the scheduler may need to see the taints.
 const TAINT_DELAY: Duration = Duration::from_secs(1);

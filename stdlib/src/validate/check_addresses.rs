@@ -1,11 +1,18 @@
 //! `check addresses`: sends a GET request from this machine to each address. A plan sends nothing, and only checks the form of
 //! the addresses.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::Failure;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::credentials::mask;
 
+use crate::args;
 use crate::health::address::ask;
+use crate::verb::{Result, needs};
+
 pub use crate::health::address::mistake;
-use crate::verb::*;
 
 /// The hint for a text that is not an address.
 pub const HOW_TO_WRITE: &str = "use a URL such as https://shop.example/healthz; for several URLs, or one \
@@ -52,6 +59,7 @@ fn noted(text: &str) -> Progress {
 mod tests {
     use super::*;
     use crate::testing::fixture::Fixture;
+    use crate::verb::texts;
 
     #[tokio::test]
     async fn refuses_what_is_not_an_address_and_does_not_repeat_a_login() {

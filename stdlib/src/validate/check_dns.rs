@@ -4,13 +4,17 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use engine::problem::{Class, Failure, Note};
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use runtime::action::Context;
+use runtime::port::Command;
 
-use crate::api::DNS_LABEL;
-use crate::host::{dns, everywhere};
+use crate::api::{self, DNS_LABEL};
+use crate::checks::Findings;
+use crate::host::{Host, dns, everywhere, failure};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 /// The name that is resolved. Every cluster has it.
 const NAME: &str = "kubernetes.default.svc";
@@ -176,10 +180,11 @@ fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::Fixture;
     use crate::testing::named;
-    use serde_json::json;
 
     const QUERY: Query<'_> = Query { name: "kubernetes.default.svc.cluster.local", v6: false };
 

@@ -2,17 +2,23 @@
 //! show whether its problem still exists.
 
 use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
 
+use engine::problem::Note;
 use indexmap::{IndexMap, IndexSet};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 
 use crate::applications::Watch;
 use crate::applications::health::crashes;
+use crate::checks::{Findings, nameless};
 use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
-use crate::verb::*;
+use crate::verb::{Result, first_of, timestamp};
+use crate::{api, args};
 
 /// The reasons that each upgrade causes, while kubelets restart and pods move. Other checks report what remains of them.
 /// kubernetes/kubernetes: pkg/kubelet/events/event.go, pkg/controller/nodelifecycle, pkg/scheduler/schedule_one.go
@@ -191,6 +197,7 @@ fn object(event: &Event) -> String {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
     use serde_json::{Value as Json, json};
 
     use super::*;

@@ -1,13 +1,17 @@
 //! `check gpus`: checks that every node with GPUs offers all of them, and that the GPU vendor's pods are healthy.
 //! If the device plugin or the driver did not come back, the node is Ready but accepts no GPU workloads.
 
+use engine::problem::{Class, Culprit, Failure, Note, Reason};
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
 
+use crate::api;
+use crate::checks::Findings;
 use crate::health::is_left_out;
 use crate::health::pod::not_ready_anywhere;
 use crate::inventory::{self, devices};
 use crate::node::wait_gpus::{driver, is_vendors};
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 /// The label that NVIDIA's feature discovery sets on a node with a GPU (NVIDIA/k8s-device-plugin: docs/gpu-feature-discovery).
 const PRESENT: &str = "nvidia.com/gpu.present";

@@ -1,8 +1,11 @@
 //! `check health`: checks the health of the cluster once, with the same rules as `wait healthy
 //! cluster`. It is meant for use before an upgrade, or for a cluster that is not being changed.
 
+use engine::problem::Failure;
+use runtime::action::Context;
+
 use crate::health;
-use crate::verb::*;
+use crate::verb::{Result, failure_of};
 
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {

@@ -1,12 +1,15 @@
 //! `check versions`: checks that every kubelet, every control plane component and kube-proxy run the version.
 
+use dsl::value::Version;
+use engine::problem::{Culprit, Failure, Note};
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
 
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
 use crate::applications::Watch;
-use crate::args::KubeadmUpgradeArgs;
+use crate::args::{self, KubeadmUpgradeArgs, VerbArgs};
 use crate::kubeadm::installer;
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 /// The components whose image tag is the version of Kubernetes.
 const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -99,10 +102,11 @@ fn other(what: &str, version: &str, target: &Version) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::testing::{Cluster, context, named};
     use dsl::value::Value;
     use serde_json::json;
+
+    use super::*;
+    use crate::testing::{Cluster, context, named};
 
     #[tokio::test]
     async fn names_all_components_with_another_version() {

@@ -3,11 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{Api, DeleteParams, PostParams};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
 
-use crate::verb::*;
+use crate::host::background;
+use crate::verb::{Result, needs};
+use crate::{api, args};
 
 pub(crate) struct TryWrites;
 

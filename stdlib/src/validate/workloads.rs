@@ -10,28 +10,40 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::Value;
 use engine::applications::{Baseline, Count};
+use engine::inventory::Inventory;
 use engine::plan;
+use engine::problem::{Class, Failure, Reason};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
-use serde::Serialize;
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::step_warnings::warn_in_step;
+use serde::{Deserialize, Serialize};
 
 use crate::applications::health::listed::{self, Workloads};
 use crate::applications::health::{self, Health, crashes};
 use crate::applications::recovery::all_workloads::judge_all;
 use crate::applications::wait::Verdict;
 use crate::applications::{Watch, title};
-use crate::checks::MOST_NAMED;
+use crate::checks::{Findings, MOST_NAMED};
 use crate::components::installers::is_kubeadm;
 use crate::etcd::snapshot::unprivileged;
 use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready_anywhere;
+use crate::host::Host;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::node_test::cluster::workloads_before;
 use crate::validate::check_events;
-use crate::verb::*;
+use crate::verb::{
+    Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending, record, steady,
+    timestamp,
+};
+use crate::{api, args};
 
 /// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
 pub(crate) struct NoteWorkloads;
@@ -439,11 +451,13 @@ fn compare<'w>(cx: &Context, before: &Baseline, now: &'w Workloads) -> (Findings
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
     use crate::testing::named;
-    use serde_json::json;
-    use std::sync::Arc;
 
     const FILE: &str = "/playbooks/c0ffee-r1-workloads.json";
 

@@ -3,17 +3,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dsl::value::Version;
+use engine::inventory::Node;
+use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
-
-use crate::rancher::{ingress, snapshot};
+use runtime::action::Context;
+use runtime::port::Command;
+use stdlib::checks::{Findings, nameless};
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
 use stdlib::host::rancher::layout::Layout;
 use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
-use stdlib::host::{binary, everywhere, systemd};
+use stdlib::host::{Host, binary, everywhere, systemd};
 use stdlib::preflight::selects;
-use stdlib::verb::*;
+use stdlib::verb::Result;
+use stdlib::{api, args};
+
+use crate::rancher::{ingress, snapshot};
 
 /// Implements `check k3s` and `check rke2`.
 pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note> {

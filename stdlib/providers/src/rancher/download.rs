@@ -1,8 +1,12 @@
 //! `k3s download`: puts the verified binary of a release beside the installed one. So a drained node does not wait for the network.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
 use stdlib::host::binary::{self, version_of};
 use stdlib::host::rancher::Distribution;
-use stdlib::verb::*;
+use stdlib::host::{Host, background};
+use stdlib::verb::{Result, done, needs};
 
 use super::install::wanted;
 

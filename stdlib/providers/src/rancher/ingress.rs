@@ -1,8 +1,13 @@
 //! Checks that an RKE2 cluster with ingress-nginx keeps its ingress. RKE2 replaces it by Traefik in two releases.
 
+use dsl::value::Version;
+use runtime::action::Context;
+use serde_json::Value as Json;
+use stdlib::checks::Findings;
 use stdlib::finding::ADDON;
-use stdlib::host::everywhere;
-use stdlib::verb::*;
+use stdlib::host::{Host, everywhere};
+use stdlib::verb::{Result, first_of};
+use stdlib::{api, document};
 
 /// From this minor version on, ingress-nginx has a separate archive of images. <https://docs.rke2.io/release-notes/v1.36.X>
 const SEPARATE_ARCHIVE: u32 = 36;

@@ -1,10 +1,17 @@
 //! `k3s install` and `rke2 install`: replace the binary with that of a release, and verify its hash.
 //! The systemd unit and its settings do not change. The official installer would overwrite them.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Advice, Failure, Remedy};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use stdlib::args::{self, K3sArgs, VerbArgs};
 use stdlib::host::binary::{self, Binary, version_of};
 use stdlib::host::rancher::{Distribution, Release};
+use stdlib::host::{Host, background};
 use stdlib::node::restart_kubelet::wait_for_version;
-use stdlib::verb::*;
+use stdlib::verb::{Result, done, needs_with, record};
 
 /// Implements `k3s install` and `rke2 install`.
 pub(crate) struct Install(pub(crate) &'static Distribution);

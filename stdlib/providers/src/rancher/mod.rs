@@ -1,8 +1,8 @@
 //! The verbs for k3s and RKE2.
 
+use runtime::action::{Verb, verb};
 use stdlib::checks;
 use stdlib::host::rancher::{K3S, RKE2};
-use stdlib::verb::*;
 
 mod check;
 mod download;

@@ -1,12 +1,16 @@
 //! `k3s restart` and `rke2 restart`: restart the systemd unit of a node with the installed binary, and wait until the new
 //! process works. Its kubelet must report the new version and renew its lease. On a server, its apiserver must also be ready.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+use stdlib::api;
 use stdlib::host::binary::version_of;
 use stdlib::host::rancher::Distribution;
 use stdlib::host::rancher::layout::Layout;
-use stdlib::host::{freshness, systemd};
+use stdlib::host::{Host, freshness, systemd};
 use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, follow, other_version, running_version};
-use stdlib::verb::*;
+use stdlib::verb::{Result, pending};
 
 /// Implements `k3s restart` and `rke2 restart`.
 pub(crate) struct Restart(pub(crate) &'static Distribution);

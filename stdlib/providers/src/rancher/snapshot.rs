@@ -3,11 +3,19 @@
 
 use std::path::Path;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+use runtime::step_warnings::warn_in_step;
+use stdlib::args::{RancherSnapshotArgs, VerbArgs};
 use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
 use stdlib::etcd::sqlite;
+use stdlib::host::Host;
 use stdlib::host::rancher::layout::Layout;
 use stdlib::host::rancher::{Distribution, K3S};
-use stdlib::verb::*;
+use stdlib::verb::{Result, done, needs, record};
 
 /// Implements `k3s snapshot` and `rke2 snapshot`.
 pub(crate) struct Snapshot(pub(crate) &'static Distribution);

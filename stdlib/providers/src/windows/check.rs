@@ -1,10 +1,15 @@
 //! `check windows nodes`: checks every Windows worker before an upgrade. Its programs must be in the expected place, its kubelet
 //! must run as a service without flags that the target has removed, and the node must be able to download the target release.
 
-use crate::windows::{self, Program};
-use stdlib::host::{binary, flags, try_together};
+use dsl::value::Minor;
+use engine::problem::Failure;
+use runtime::action::Context;
+use stdlib::args;
+use stdlib::host::{Host, binary, flags, try_together};
 use stdlib::release::removed_flags::of_component;
-use stdlib::verb::*;
+use stdlib::verb::{Result, count};
+
+use crate::windows::{self, Program};
 
 /// Implements `check windows nodes`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {

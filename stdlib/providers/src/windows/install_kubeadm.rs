@@ -1,7 +1,13 @@
 //! `windows install kubeadm`: replaces kubeadm.exe with that of a release, and keeps the old file.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use stdlib::host::Host;
+use stdlib::verb::{Result, done, needs_with};
+
 use crate::windows::Program;
-use stdlib::verb::*;
 
 pub(crate) struct InstallKubeadm;
 
@@ -51,9 +57,9 @@ mod tests {
     use std::sync::Arc;
 
     use engine::problem::Class;
+    use fixtures::fixture::{self, Fixture, perform};
 
     use super::*;
-    use fixtures::fixture::{self, Fixture, perform};
 
     const URL: &str = "https://x/v1.34.2/bin/windows/amd64/kubeadm.exe";
 

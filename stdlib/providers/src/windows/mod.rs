@@ -9,10 +9,15 @@
 //!
 //! <https://kubernetes.io/docs/tasks/administer-cluster/kubeadm/upgrading-windows-nodes/>
 
-use stdlib::checks;
-use stdlib::host::binary;
+use dsl::value::Version;
+use engine::problem::Failure;
+use runtime::action::{Context, Verb, verb};
+use runtime::download::Download;
+use runtime::port::Command;
 use stdlib::host::windows::{KUBELET, path_of, version_of};
-use stdlib::verb::*;
+use stdlib::host::{Host, binary, failure};
+use stdlib::verb::Result;
+use stdlib::{args, checks};
 
 mod check;
 mod install_kubeadm;

@@ -1,12 +1,21 @@
 //! `windows upgrade kubelet`: stops the kubelet's service, replaces kubelet.exe with that of a release,
 //! and starts the service again. Then it waits until the new kubelet works, as `restart kubelet` does.
 
-use crate::windows::{self, Program};
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use runtime::failed_read::OrLog;
+use stdlib::api;
+use stdlib::host::Host;
 use stdlib::host::windows::restart;
 use stdlib::node::restart_kubelet::{
     SETTLE, before_restart, reports, running_version, settle, wait_for_version,
 };
-use stdlib::verb::*;
+use stdlib::verb::{Problem, Result, done, needs_with};
+
+use crate::windows::{self, Program};
 
 pub(crate) struct UpgradeKubelet;
 

@@ -7,15 +7,20 @@ mod pace;
 mod quota;
 pub(super) mod replacement;
 
+use engine::problem::{Class, Failure, Finding};
+use runtime::failed_read::{OrLog, if_available};
 use runtime::port::Clock;
+use serde_json::{Value as Json, json};
 
 use self::answer::NO_PERMISSION;
-pub(crate) use self::answer::{Admission, failed_webhook, is_lasting};
 use self::pace::Series;
 use self::replacement::{REPLICA_SET_USER, Replacement, Sample};
 use super::controller::{parts, title};
+use crate::api;
 use crate::finding::{ADMISSION, WEBHOOK};
-use crate::verb::*;
+use crate::verb::{Result, and_more};
+
+pub(crate) use self::answer::{Admission, failed_webhook, is_lasting};
 
 /// The warning for a series that has run out of time.
 pub(super) const POSTPONED: &str =

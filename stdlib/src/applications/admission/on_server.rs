@@ -1,11 +1,15 @@
 //! Sends a dry run to the API server of one kubeadm node. While this node is drained, kup's own requests reach the servers with
 //! the old version, but the controller manager may already use the new one.
 
+use engine::problem::Failure;
+use runtime::port::Command;
+
 use super::replacement::{Replacement, Sample};
 use super::{Admission, answer, dry_run_path};
 use crate::components::component;
 use crate::health::probe;
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::Result;
 
 /// Returns the refusal of a host's API server, if it has one.
 pub(crate) async fn refusal(kube: &kube::Client, host: &Host, sample: &Sample) -> Result<Option<String>> {

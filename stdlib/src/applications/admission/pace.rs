@@ -1,6 +1,7 @@
 //! Paces the dry runs. They share the webhooks with real pods, which are rejected if a slow webhook's queue outlasts its timeout.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::join_all;
 use runtime::port::Clock;
@@ -8,7 +9,6 @@ use runtime::port::Clock;
 use super::answer::Admission;
 use super::replacement::Sample;
 use crate::applications::controller::parts;
-use crate::verb::*;
 
 /// The most dry runs at the same time.
 const AT_ONCE: usize = 4;

@@ -1,6 +1,8 @@
 //! Decides whether an eviction makes enough room in a full ResourceQuota.
 
-use crate::verb::*;
+use serde_json::Value as Json;
+
+use crate::document;
 
 /// Returns whether the new pod fits once the `old` one is gone. `words` end like
 /// `requested: pods=1, used: pods=2, limited: pods=2`.
@@ -43,6 +45,8 @@ fn usage(pod: &Json, resource: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use serde_json::{Value as Json, json};
 
 use crate::applications::controller::{self, Controller, Found, parts};
 use crate::applications::watch::pod_cache::{PodCache, Role};
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(super) const REPLICA_SET_USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 const STATEFUL_SET_USER: &str = "system:serviceaccount:kube-system:statefulset-controller";

@@ -1,9 +1,15 @@
 //! Decides when a drain may delete a pod whose PDB is in `bypass_pdbs`. Its workload gets the rules of a StatefulSet without a PDB.
 //! Each deletion also waits for the previous one, because a PDB can cover several workloads, and `health=warn` disables those rules.
 
+use std::time::Duration;
+
+use crate::applications::controller::title;
 use crate::applications::health::evidence::counts;
-use crate::applications::prelude::*;
 use crate::applications::rules::{Counts, Missing};
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::{Role, WorkloadId};
+use crate::applications::watch::state::State;
+use crate::verb::timestamp;
 
 /// How long after its grace period a Terminating pod delays deletions. On a dead node, it never ends.
 const OVERDUE: Duration = Duration::from_secs(60);

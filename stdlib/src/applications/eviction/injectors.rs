@@ -1,14 +1,22 @@
 //! Orders evictions around injectors: the webhooks that new pods need. While one is down, a pod never gets its sidecar, or the API
 //! refuses it. So an injector's last pod leaves its node last, and the pods that it covers stay until it is back.
 
-use engine::problem::Awaited;
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
 
-use crate::applications::controller::{self, Found};
-use crate::applications::prelude::*;
+use engine::problem::{Awaited, Reason};
+use runtime::action::Context;
+use runtime::failed_read::if_available;
+
+use crate::applications::controller::{self, Found, parts, title};
 use crate::applications::rules::InjectorOutage;
 use crate::applications::wait::obstacle::{Obstacle, shortage};
-use crate::applications::watch::returns_in_lane;
+use crate::applications::watch::pod_cache::{Role, WorkloadId};
+use crate::applications::watch::state::State;
+use crate::applications::watch::{Watch, lock, returns_in_lane};
 use crate::scheduling::webhooks::{self, Webhook};
+use crate::verb::Result;
 
 /// How long kup uses its list of the injectors.
 const LIST_AGE: Duration = Duration::from_secs(5 * 60);
@@ -244,6 +252,7 @@ pub(crate) async fn read_injectors(watch: &Watch, known: &Mutex<Injectors>) -> R
 #[cfg(test)]
 mod tests {
     use engine::applications::{Count, NodeNote};
+    use serde_json::json;
 
     use super::*;
 

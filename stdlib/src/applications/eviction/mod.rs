@@ -4,15 +4,27 @@
 pub(crate) mod bypass;
 mod injectors;
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use engine::problem::Reason;
+use runtime::action::Context;
+
 use self::injectors::{Hold, Injectors, read_injectors};
+use super::controller::parts;
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
 use super::placement::{are_left_out, cordoned_for, ensure_room, no_room, pinned_workloads};
-use super::prelude::*;
 use super::rules::{Decision, PodFacts};
 use super::wait::explain;
 use super::wait::obstacle::{Obstacle, shortage};
-use super::watch::pod_cache::{Pod, SETTLE};
+use super::watch::pod_cache::{Pod, Role, SETTLE, WorkloadId};
+use super::watch::reads::Moment;
+use super::watch::state::{CacheStatus, State};
+use super::watch::{Watch, lock};
+use crate::args::{DrainArgs, VerbArgs};
+use crate::verb::Result;
 
 /// How long the scheduler may need to use a node after its uncordon. It backs off for up to 10 seconds.
 const SCHEDULING_TIME: Duration = Duration::from_secs(15);
@@ -302,6 +314,8 @@ fn eviction_order(state: &State, injectors: &Injectors, node: &str, uids: &[&str
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value as Json, json};
+
     use super::*;
     use crate::api::PodObject;
     use crate::applications::controller::Controller;

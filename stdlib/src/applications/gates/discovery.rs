@@ -1,7 +1,10 @@
 //! Finds the resource that a gate means, and its version. kubectl also accepts its singular, its kind and its short names.
 
+use serde_json::Value as Json;
+
 use super::table::text;
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// Returns `PLURAL.GROUP` and the version for the name of a CRD, or `None` if the cluster does not have its group. `groups` is the
 /// answer for `/apis`. Each CRD has its own versions, so it can lack the preferred one of its group.

@@ -1,14 +1,17 @@
 //! Says what each gate finds in a cluster. A gate of the user that finds nothing holds no drain back, so a plan warns of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use engine::problem::{Failure, Finding};
 use kube::api::ListParams;
+use serde_json::Value as Json;
 
 use super::operators::{Operators, Wanted};
 use super::table::{Gate, own_rows, text};
 use crate::applications::controller::title;
 use crate::checks::MOST_NAMED;
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// What the gates find before a run.
 #[derive(Default)]

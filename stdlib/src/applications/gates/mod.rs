@@ -7,15 +7,24 @@ mod operators;
 mod spelling;
 mod table;
 
-use engine::applications::Problems;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::applications::{NodeNote, Noted, Problems};
+use engine::problem::Reason;
+
+use self::operators::{Object, Wanted};
+use super::controller::title;
+use super::wait::obstacle::Obstacle;
+use super::watch::Watch;
+use super::watch::state::State;
+use crate::verb::{Result, duration_value, timestamp};
 
 pub(crate) use self::found::Found;
 pub(crate) use self::operators::Operators;
-use self::operators::{Object, Wanted};
 pub(crate) use self::table::TABLE;
 pub use self::table::{Gate, check, rows};
-use super::prelude::*;
-use super::wait::obstacle::Obstacle;
 
 /// How long the objects must be healthy after a node is back. An operator needs time to notice a problem.
 const HOLD: Duration = Duration::from_secs(30);

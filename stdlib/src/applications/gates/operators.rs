@@ -2,14 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::applications::{NodeNote, Problems};
+use engine::problem::Failure;
 use jiff::Timestamp;
 use kube::api::ListParams;
+use runtime::failed_read::if_available;
+use serde_json::Value as Json;
 
 use super::discovery;
 use super::table::{Evidence, Gate, rows, text};
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// How long all lanes use the same list of objects.
 const LIST_AGE: Duration = Duration::from_secs(5);

@@ -1,10 +1,10 @@
 //! Reads the parts of a gate as people write them for kubectl, in CRDs and in templates. A spelling with one meaning becomes the
 //! usual one. A part that could never match is a mistake.
 
-use serde::Deserializer;
 use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The statuses of a condition.
 const STATUSES: [&str; 3] = ["True", "False", "Unknown"];

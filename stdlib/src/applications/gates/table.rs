@@ -1,13 +1,17 @@
 //! The rows of `gates.toml` and of a user's file, and the problems that a row finds in an object.
 
+use std::time::Duration;
+
 use dsl::written::Written;
 use engine::applications::Problems;
 use jiff::Timestamp;
 use runtime::syntax::toml_mistake;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
 use super::spelling;
 use crate::dated_table::{DatedTable, table};
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(crate) static TABLE: DatedTable<Table> = table!("gates.toml" in "..");
 

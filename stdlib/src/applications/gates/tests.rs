@@ -1,5 +1,7 @@
 //! Each row of the table, with objects as its operator writes them.
 
+use serde_json::{Value as Json, json};
+
 use super::table::Evidence;
 use super::*;
 

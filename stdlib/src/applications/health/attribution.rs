@@ -1,12 +1,17 @@
 //! Finds the pods that fail through no fault of the run: in an old crash loop, in another team's rollout, or after another
 //! client's eviction.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
 use engine::workload_history::Cause;
 
 use super::Unrelated;
 use super::hold::hold_after;
-use crate::applications::prelude::*;
-use crate::applications::watch::pod_cache::{PROVEN, Pod, SETTLE};
+use crate::api;
+use crate::applications::controller::parts;
+use crate::applications::watch::pod_cache::{PROVEN, Pod, SETTLE, WorkloadId};
+use crate::applications::watch::state::State;
 
 /// Returns the pods that a workload lacks through no fault of the run.
 pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Option<Unrelated> {

@@ -1,19 +1,31 @@
 //! Acts on workloads that crash after the run's changes: one crash holds their good pods, and the next one pauses the run.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
 use engine::plan;
+use engine::problem::{Culprit, Failure, Finding, Reason};
 use engine::workload_history::Crashes;
+use runtime::action::Context;
+use runtime::applications::OnWait;
+use runtime::failed_read::{OrLog, retried};
+use runtime::step_warnings::warn_in_step;
 
 use super::evidence::watched_evidence;
 use super::history::{RECORD, Unresolved};
 use super::hold::{USUAL_HOLD, hold};
 use super::stability::{judge_pod, stability, worst_crash};
 use super::{Health, Stability, judge};
-use crate::applications::prelude::*;
+use crate::applications::controller::{parts, title};
 use crate::applications::wait::obstacle::Obstacle;
 use crate::applications::wait::{Readiness, stale_cache, wait_until_ready};
-use crate::applications::watch::pod_cache::Pod;
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::{Pod, WorkloadId};
+use crate::applications::watch::reads::Moment;
+use crate::applications::watch::state::State;
 use crate::finding::NOT_RECOVERED;
-use crate::host::pod_log;
+use crate::host::{Host, pod_log};
+use crate::verb::{Result, and_more, count, duration_value};
 
 /// The kubelet delays a restart by up to this time.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5 * 60);

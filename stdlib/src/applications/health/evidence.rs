@@ -1,11 +1,19 @@
 //! Collects the facts about one workload that the drain rules and the health verdict need.
 
+use std::time::Duration;
+
+use engine::applications::Count;
+use runtime::action::Context;
+
 use super::Evidence;
 use super::attribution::{unrelated, without_unrelated};
 use super::listed::Listed;
 use super::stability::stability;
-use crate::applications::prelude::*;
+use crate::applications::controller::parts;
 use crate::applications::rules::Counts;
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::WorkloadId;
+use crate::applications::watch::state::State;
 use crate::workload::has_equal_pods;
 
 impl Listed {

@@ -1,10 +1,12 @@
 //! Recognizes the exits that a workload already had before the run: an old crash loop, or a CI runner's finished jobs.
 
+use std::time::Duration;
+
 use engine::workload_history::{Cause, ExitKind, History};
 
 use crate::api::Exit;
-use crate::applications::prelude::*;
-use crate::applications::watch::pod_cache::Pod;
+use crate::applications::watch::pod_cache::{Pod, Role};
+use crate::applications::watch::state::State;
 
 /// Crashes that are further apart are not a loop, in seconds.
 pub(super) const LONGEST_LOOP: u64 = 3600;

@@ -1,8 +1,14 @@
 //! Turns the changes of pods into the history of their workloads, and writes it to the journal.
 
-use engine::plan::service;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use engine::applications::Noted;
+use engine::plan::{Step, service};
 use engine::workload_history::{Cause, ChangeTime, Crashes, ExitKind, History};
-use serde::Serialize;
+use runtime::failed_read::if_available;
+use serde::{Deserialize, Serialize};
 
 use super::Stability;
 use super::attribution::{
@@ -14,8 +20,11 @@ use super::hold::{LONGEST_UPTIME, hold_after, suspicious_uptime};
 use super::stability::stability;
 use crate::api::Exit;
 use crate::api::lease::{CRASHING, Content, Record};
-use crate::applications::prelude::*;
-use crate::applications::watch::pod_cache::{Incident, Pod};
+use crate::applications::controller::{parts, title};
+use crate::applications::watch::pod_cache::{Incident, Pod, Role, WorkloadId};
+use crate::applications::watch::state::State;
+use crate::applications::watch::{Watch, lock};
+use crate::verb::Result;
 use crate::workload::has_equal_pods;
 
 /// How long after an API outage its restarts still arrive. The kubelet reports them only when it has reconnected.

@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 use engine::applications::Count;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams, ObjectMeta};
+use serde::Deserialize;
 use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
 
+use crate::api;
 use crate::applications::annotations;
 use crate::host::hash;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The fields that kup reads of all three kinds.
 #[derive(Clone, Default, Deserialize)]

@@ -1,13 +1,15 @@
 //! Asks one question about each crashed pod: does it fail where the run has changed something, and not elsewhere or before?
 
+use std::time::Duration;
+
 use engine::workload_history::{Cause, Crashes};
 
 use super::Stability;
 use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
 use super::hold::{hold, suspicious_uptime};
-use crate::applications::prelude::*;
-use crate::applications::watch::pod_cache::Pod;
+use crate::applications::watch::pod_cache::{Pod, WorkloadId};
+use crate::applications::watch::state::State;
 
 /// For how many seconds kup waits while a workload crashes on changed and unchanged nodes alike.
 const PATIENCE: i64 = 10 * 60;

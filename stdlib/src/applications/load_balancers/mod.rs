@@ -3,19 +3,27 @@
 
 mod services;
 
-use std::sync::OnceLock;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
-use engine::applications::{Traffic, returned_node};
+use engine::applications::{Noted, Traffic, returned_node};
 use engine::claim::Name;
+use engine::plan::{Step, StepId};
+use engine::problem::{Culprit, Failure};
+use runtime::action::Context;
+use runtime::step_warnings::warn_in_step;
+use serde_json::Value as Json;
 
 use self::services::{
     Balancers, Group, Others, group_that_needs, is_leaving, read_balancers, serving_groups,
 };
-use super::prelude::*;
 use super::wait::obstacle::Obstacle;
-use crate::api::{LiveNode, NO_TRAFFIC};
+use super::watch::{Watch, lock};
+use crate::api::{self, LiveNode, NO_TRAFFIC};
 use crate::finding::NOT_RECOVERED;
 use crate::scheduling::{balancers, marks};
+use crate::verb::Result;
 
 /// How often kup checks which nodes serve.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,11 +1,16 @@
 //! Finds the nodes that can serve each LoadBalancer Service, and whether the Service can do without one of them.
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ListParams;
+use serde::Deserialize;
+use serde_json::Value as Json;
 
-use crate::api::{LiveNode, NO_TRAFFIC};
-use crate::applications::prelude::*;
+use crate::api::{self, LiveNode, NO_TRAFFIC};
+use crate::applications::watch::Watch;
 use crate::scheduling::{balancers, selects};
+use crate::verb::Result;
 
 /// The objects that can limit the nodes from which MetalLB announces an address.
 /// metallb/metallb: speaker/layer2_controller.go, speaker/bgp_controller.go
@@ -217,6 +222,8 @@ pub(crate) fn is_leaving(watch: &Watch, node: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

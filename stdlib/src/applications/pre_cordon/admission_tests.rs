@@ -1,22 +1,35 @@
 //! Decides when kup sends a dry run for a workload's replacement pod, and whether a refusal keeps a node in service. The plan tests
 //! all nodes, and the run tests each one again before its cordon.
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use dsl::value::Value;
 use engine::claim::Name;
-use engine::plan::Plan;
+use engine::inventory::Inventory;
+use engine::plan::{Plan, Step, StepId};
+use engine::problem::{Culprit, Finding, Reason};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
+use runtime::action::Context;
+use runtime::failed_read::{if_available, retried};
+use runtime::step_warnings::warn_in_step;
 use serde_json::value::RawValue;
 
-use crate::api::PodObject;
+use crate::api::{self, PodObject};
 use crate::applications::admission::replacement::{self, Sample};
 use crate::applications::admission::{self, Admission, on_server};
-use crate::applications::prelude::*;
+use crate::applications::controller::title;
 use crate::applications::wait::obstacle::Obstacle;
 use crate::applications::watch::pod_cache::{HEAD_START, PodCache};
-use crate::applications::watch::returns_in_lane;
-use crate::checks::MOST_NAMED;
+use crate::applications::watch::state::CacheStatus;
+use crate::applications::watch::{Watch, lock, returns_in_lane};
+use crate::args::{DrainArgs, VerbArgs};
+use crate::checks::{MOST_NAMED, nameless};
 use crate::finding::ADMISSION;
-use crate::host::rancher;
+use crate::host::{Host, rancher};
+use crate::verb::{Result, first_of};
 
 /// The time until a failed dry run is repeated.
 const RETRY: Duration = Duration::from_secs(5);

@@ -1,22 +1,30 @@
 //! Pulls the images of a workload's only pod on a node that can take it. This finds an image that its registry has deleted, and
 //! the scheduler prefers the node that has the images, so the pod is down for less time.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use engine::problem::Awaited;
+use engine::problem::{Awaited, Finding, Reason};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
+use runtime::action::Context;
+use runtime::applications::OnWait;
+use runtime::failed_read::{OrLog, if_available};
 use tokio::sync::OnceCell;
 
 use super::pull::{self, Pull};
 use super::pull_credentials;
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::applications::admission::dry_run;
 use crate::applications::admission::replacement::{Replacement, Sample, samples};
-use crate::applications::prelude::*;
+use crate::applications::controller::{parts, title};
+use crate::applications::watch::{Watch, lock};
 use crate::finding::MISSING_IMAGE;
+use crate::host::Host;
 use crate::scheduling::may_take;
 use crate::scheduling::volumes::Volumes;
+use crate::verb::{Result, and_more};
 
 /// How many pods are tested at the same time.
 const AT_ONCE: usize = 3;
@@ -325,6 +333,8 @@ fn finding(sample: &Sample, image: &str, node: &str) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -9,7 +9,13 @@ pub(crate) mod pull;
 mod pull_credentials;
 pub(super) mod reservation;
 
-use engine::applications::Traffic;
+use std::sync::Arc;
+
+use engine::applications::{NodeNote, Noted, Traffic};
+use engine::plan::StepId;
+use engine::problem::{Culprit, Failure, Reason};
+use runtime::action::Context;
+use runtime::applications::OnWait;
 
 use self::admission_tests::{ADMISSION_TEST, AdmissionTests, IMAGE_PULL, blocks, is_on};
 use self::images::ImageTests;
@@ -20,9 +26,15 @@ use super::gates::{Gates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::load_balancers::LoadBalancers;
 use super::placement::release_pinned_pods;
-use super::prelude::*;
 use super::wait::obstacle::Obstacle;
 use super::wait::{Readiness, stale_cache};
+use super::watch::Watch;
+use super::watch::pod_cache::WorkloadId;
+use super::watch::reads::Moment;
+use super::watch::state::State;
+use crate::api;
+use crate::args::DrainArgs;
+use crate::verb::Result;
 
 /// The checks before a cordon.
 pub(crate) struct PreCordon {

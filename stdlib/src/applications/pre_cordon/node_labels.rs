@@ -1,15 +1,22 @@
 //! Decides which labels and annotations a drained node needs. A cordon takes a node out of no load balancer, and an autoscaler
 //! removes a node that looks unused.
 
-use std::sync::OnceLock;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use engine::applications::{Traffic, returned_node};
+use engine::plan::StepId;
+use runtime::failed_read::if_available;
+use runtime::step_warnings::warn_in_step;
 
-use crate::api::{LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
+use crate::api::{self, LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
+use crate::applications::controller::parts;
 use crate::applications::load_balancers::LoadBalancers;
-use crate::applications::prelude::*;
+use crate::applications::watch::Watch;
+use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::balancers::has_address;
 use crate::scheduling::cordon;
+use crate::verb::Result;
 
 /// Decides which labels and annotations a node needs during its drain.
 pub(crate) struct NodeLabels {

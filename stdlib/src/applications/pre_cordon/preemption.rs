@@ -1,11 +1,22 @@
 //! Holds a drain whose pods would preempt pods that a workload needs. A preemption bypasses the eviction API, and so the PDB.
 
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use engine::plan::Step;
+use engine::problem::{Advice, Culprit, Failure};
 use futures::future::BoxFuture;
+use runtime::failed_read::if_available;
 use runtime::port::Ports;
 
-use crate::applications::prelude::*;
+use crate::applications::controller::title;
 use crate::applications::wait::obstacle::Obstacle;
+use crate::applications::watch::pod_cache::Role;
+use crate::applications::watch::state::State;
+use crate::applications::watch::{Watch, lock};
 use crate::finding::NOT_RECOVERED;
+use crate::verb::Result;
 
 /// The forecast reads all pods, so a cluster with room is not asked again for this long for each pod.
 const PAUSE_PER_POD: Duration = Duration::from_millis(20);

@@ -1,8 +1,14 @@
 //! Pulls one application image on a node. kup uses only `crictl`: `ctr` ignores the mirrors and credentials of the kubelet's runtime.
 
-use k8s_openapi::api::core::v1::Node;
+use std::time::Duration;
 
-use crate::verb::*;
+use k8s_openapi::api::core::v1::Node;
+use runtime::action::Context;
+use runtime::port::Command;
+
+use crate::document;
+use crate::host::{Host, failure};
+use crate::verb::duration_value;
 
 /// How long a drain waits for one image. A registry reports a missing one at once.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -133,6 +139,8 @@ fn is_not_found(error: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

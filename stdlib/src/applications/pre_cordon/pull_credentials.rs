@@ -1,8 +1,12 @@
 //! Finds out whether a kubelet has registry credentials of its own, which `crictl` does not use.
 //! website: concepts/containers/images.md, tasks/administer-cluster/kubelet-credential-provider.md
 
+use runtime::action::Context;
+use runtime::port::Command;
+
 use crate::components::settings::Kubelet;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 /// Returns whether a Docker configuration or a credential provider of a host's kubelet names a registry.
 #[runtime::boxed]

@@ -1,13 +1,19 @@
 //! Finds out whether the workloads of a node can spare its pods, and counts these pods before the drain. A drain reserves all of them
 //! at once, because two drains could otherwise wait for each other.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::applications::{Count, NodeNote};
 use engine::plan;
 use rustc_hash::FxHashMap;
 
+use crate::applications::controller::title;
 use crate::applications::health::evidence::counts;
-use crate::applications::prelude::*;
 use crate::applications::rules::{Cordon, Counts, OtherDrains, OwnPods};
 use crate::applications::wait::obstacle::{Obstacle, shortage};
+use crate::applications::watch::pod_cache::{Role, WorkloadId};
+use crate::applications::watch::state::State;
 
 /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
 fn can_spare(state: &State, index: WorkloadId, node: &str, own: OwnPods, soon: u32, counts: Counts) -> bool {

@@ -1,16 +1,24 @@
 //! Judges all workloads for `wait workloads`, with the rules of the waits after a drain. So it does not wait for a workload that a
 //! user has accepted or exempted, or for the pods of an excluded node.
 
-use engine::applications::Baseline;
-use engine::plan;
+use std::time::Duration;
 
+use engine::applications::{Baseline, Count};
+use engine::plan;
+use engine::problem::Reason;
+use runtime::action::Context;
+
+use crate::applications::controller::title;
 use crate::applications::health::crashes::{refuse_crashes, suspect};
 use crate::applications::health::listed::Workloads;
 use crate::applications::health::{Evidence, Excuse, Health, judge};
-use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::{Obstacle, shortage_in_service};
 use crate::applications::wait::{Readiness, Verdict, explain, stale_cache};
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::Role;
+use crate::applications::watch::state::State;
 use crate::finding::NOT_RECOVERED;
+use crate::verb::Result;
 
 /// The timeout in the header of `wait workloads`. Any other one is the choice of the playbook, and replaces `recovery_timeout`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

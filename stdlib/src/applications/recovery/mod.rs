@@ -6,13 +6,22 @@ pub(crate) mod moved;
 pub(crate) mod node;
 pub(crate) mod owners;
 
+use std::collections::BTreeMap;
+
+use engine::applications::Count;
+
 use self::moved::recovering_workloads;
 use self::node::obstacle_on_node;
 use super::gates::Gates;
 use super::health::crashes::{refuse_crashes, suspect};
-use super::prelude::*;
 use super::wait::obstacle::first_shortage;
 use super::wait::{Readiness, stale_cache};
+use super::watch::Watch;
+use super::watch::pod_cache::WorkloadId;
+use super::watch::reads::Moment;
+use super::watch::state::State;
+use crate::api;
+use crate::verb::Result;
 
 /// Compares a node and its workloads with their state before its drain.
 pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> Result<Readiness> {

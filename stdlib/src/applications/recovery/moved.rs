@@ -1,10 +1,18 @@
 //! Judges the workloads whose pods a drain has moved to other nodes.
 
+use std::time::Duration;
+
+use engine::problem::Note;
+
+use crate::applications::controller::title;
 use crate::applications::health::attribution::without_unrelated;
 use crate::applications::health::evidence::watched_evidence;
 use crate::applications::health::{Evidence, Excuse, Health, judge};
-use crate::applications::prelude::*;
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::WorkloadId;
+use crate::applications::watch::state::State;
 use crate::checks::MOST_NAMED;
+use crate::verb::{count, first_of};
 
 /// Returns the evidence for each workload that the drain of a node has moved.
 fn moved_from(state: &State, node: &str, now: Duration) -> Vec<(WorkloadId, Evidence)> {

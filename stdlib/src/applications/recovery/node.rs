@@ -1,14 +1,21 @@
 //! Compares a node with its state before the drain: its DaemonSet and static pods must be Ready again, and it must have no new
 //! bad condition or taint.
 
+use std::time::Duration;
+
+use dsl::value::Value;
+use engine::applications::NodeNote;
+use engine::problem::Reason;
+
 use crate::api::LiveNode;
-use crate::applications::controller::{self, Controller, Found};
+use crate::applications::controller::{self, Controller, Found, parts, title};
 use crate::applications::health::attribution::is_unrelated;
-use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::Obstacle;
+use crate::applications::watch::Watch;
 use crate::applications::watch::pod_cache::{Pod, SETTLE};
 use crate::health;
 use crate::scheduling::cordon::UNSCHEDULABLE;
+use crate::verb::{Problem, Result, duration_value};
 
 /// Returns whether a condition is good if it is `True`. Those of the kubelet and of the node problem detector name problems,
 /// but others are like `NetworkingReady` of EKS, or `EtcdIsVoter` of k3s.
@@ -167,6 +174,8 @@ async fn is_wanted(watch: &Watch, name: &str, exists: bool) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

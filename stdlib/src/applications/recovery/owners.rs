@@ -1,11 +1,21 @@
 //! Judges the workloads of some controllers for `wait pods`, with the rules of the waits after a drain.
 
+use std::time::Duration;
+
+use engine::problem::{Class, Reason};
+use runtime::action::Context;
+
 use crate::applications::health::Evidence;
 use crate::applications::health::crashes::{refuse_crashes, suspect};
 use crate::applications::health::evidence::watched_evidence;
-use crate::applications::prelude::*;
 use crate::applications::wait::obstacle::first_shortage;
 use crate::applications::wait::{Readiness, Verdict, explain, stale_cache};
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::WorkloadId;
+use crate::applications::watch::reads::Moment;
+use crate::applications::watch::state::{CacheStatus, State};
+use crate::args;
+use crate::verb::Result;
 
 /// Looks at the workloads of controllers with the names `NAMESPACE/KIND/NAME`. Fails if one of them has stopped making progress.
 /// Returns `None` if kup may not list all pods. The playbook has asked for this wait, so `health=warn` does not end it.

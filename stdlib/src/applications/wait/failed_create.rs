@@ -1,10 +1,19 @@
 //! Finds out why a controller does not create a pod. There is no pod to show the cause, so it is in the controller's condition
 //! `ReplicaFailure`, or in its event `FailedCreate`.
 
-use kube::api::ListParams;
+use std::time::Duration;
 
+use engine::problem::{Culprit, Reason};
+use kube::api::ListParams;
+use runtime::failed_read::OrLog;
+use serde_json::Value as Json;
+
+use crate::api;
 use crate::applications::admission;
-use crate::applications::prelude::*;
+use crate::applications::controller::parts;
+use crate::applications::watch::Watch;
+use crate::applications::watch::pod_cache::WorkloadId;
+use crate::verb::timestamp;
 
 /// A controller retries at least this often, so an older event is about a solved problem.
 const EVENT_AGE: Duration = Duration::from_secs(20 * 60);

@@ -4,16 +4,25 @@
 pub(crate) mod failed_create;
 pub(super) mod obstacle;
 
-use engine::problem::Awaited;
+use std::time::Duration;
+
+use engine::problem::{Advice, Awaited, Class, Culprit, Failure, Reason};
 use engine::workload_history::{Crashes, ExitKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
+use runtime::applications::OnWait;
+use runtime::failed_read::OrLog;
 
 use self::failed_create::failed_create;
 use self::obstacle::Obstacle;
-use super::prelude::*;
+use super::controller::parts;
+use super::watch::Watch;
+use super::watch::pod_cache::WorkloadId;
+use super::watch::reads::Moment;
+use super::watch::state::{CacheStatus, State};
 use crate::api::Exit;
 use crate::finding::NOT_RECOVERED;
 use crate::health::blame;
+use crate::verb::{Result, duration_value};
 
 /// The time between two checks. They send no requests while pods are missing.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,6 +1,13 @@
 //! Describes what a step waits for, such as a workload that lacks ready pods.
 
-use crate::applications::prelude::*;
+use std::time::Duration;
+
+use engine::problem::{Finding, Reason};
+
+use crate::applications::controller::title;
+use crate::applications::watch::pod_cache::WorkloadId;
+use crate::applications::watch::state::State;
+use crate::verb::{count, duration_value};
 
 /// Something that a node waits for.
 #[derive(Default)]

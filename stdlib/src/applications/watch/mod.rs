@@ -8,19 +8,21 @@ pub(super) mod state;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dsl::program::Property;
 use engine::applications::{Baseline, Count, Noted, Settings};
 use engine::claim::Name;
 use engine::event::Event;
 use engine::plan::{Plan, Step, StepId};
+use runtime::action::Context;
 use runtime::applications::{Observation, WatchedRun};
 use runtime::session::Session;
 
 use self::pod_cache::{Ending, HEAD_START, Role};
 use self::state::{CacheStatus, State, Wait};
 use super::controller::parts;
-use crate::verb::*;
+use crate::args::DrainArgs;
 use crate::workload::is_known_to_end;
 
 /// The view of the cluster that all steps of one process share.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::harm::Reading;
 use engine::workload_history::History;
@@ -11,10 +12,9 @@ use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use crate::api::{Exit, PodObject};
+use crate::api::{self, Exit, PodObject};
 use crate::applications::annotations;
 use crate::applications::controller::Controller;
-use crate::verb::*;
 use crate::workload::{self, PodIdentity};
 
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.

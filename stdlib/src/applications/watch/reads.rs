@@ -1,19 +1,23 @@
 //! Reads what the pod cache lacks: the controllers of workloads, their PDBs, and single nodes and pods.
 
+use std::time::Duration;
+
+use engine::problem::Class;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
+use runtime::failed_read::OrLog;
 
 use super::Watch;
 use super::pod_cache::WorkloadId;
 use super::state::State;
-use crate::api::LiveNode;
+use crate::api::{self, LiveNode};
 use crate::applications::controller::{self, Controller, Found, parts};
 use crate::scheduling::budget_index::BudgetIndex;
 use crate::scheduling::budgets::spare;
 use crate::scheduling::{budget_operators, selects};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;

@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::applications::{Count, Notes};
+use engine::inventory::Inventory;
+use engine::problem::Reason;
 use engine::problem::culprit::LastingProblem;
 use rustc_hash::FxHashMap;
 
@@ -11,7 +14,7 @@ use super::outages::Outages;
 use super::pod_cache::{Pod, PodCache, Role, WorkloadId, is_steady};
 use crate::api::LiveNode;
 use crate::applications::rules::{Missing, OwnPods};
-use crate::verb::*;
+use crate::verb::Problem;
 
 /// How current the pod cache is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,11 +1,14 @@
 //! Builds the state of a watch from short descriptions of pods, for the table tests of all parts.
 
+use std::time::Duration;
+
 use engine::applications::{Count, NodeNote};
+use serde_json::json;
 
 use super::pod_cache::WorkloadId;
 use super::state::State;
 use crate::applications::controller::Controller;
-use crate::verb::*;
+use crate::verb::timestamp;
 
 pub(crate) const NOW: Duration = Duration::from_secs(100_000);
 pub(crate) const WEB: &str = "shop/Deployment/web";

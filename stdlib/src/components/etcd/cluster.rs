@@ -1,13 +1,18 @@
 //! Runs the tools of the etcd member of a host, and reads the state of the
 //! whole cluster. kup does not change a cluster that has an alarm, a learner or an unhealthy member.
 
+use engine::problem::{Culprit, Failure};
+use runtime::action::Context;
+use runtime::port::{Command, Output};
+use runtime::step_warnings::warn_in_step;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::components::etcd::member::{Member, MemberSearch, find};
-use crate::host::containers;
 use crate::host::rancher::embedded_etcd;
+use crate::host::{Host, containers, failure};
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The etcd member of a host.
 pub(crate) struct Etcd {

@@ -4,15 +4,19 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use engine::inventory::{Inventory, Node};
 use futures::future::join_all;
 use runtime::address::Address;
-use runtime::port::{Ports, Shell, ShellError};
+use runtime::failed_read::if_available;
+use runtime::port::{Output, Ports, Shell, ShellError};
+use serde_json::Value as Json;
 
 use crate::components::settings;
+use crate::document;
 use crate::host::binary::exec_words;
 use crate::host::containers::{self, Container, ContainerSearch};
-use crate::host::{FOLDER, flags, systemd};
-use crate::verb::*;
+use crate::host::{FOLDER, Host, failure, flags, systemd};
+use crate::verb::Result;
 
 const SERVICE: &str = "etcd.service";
 

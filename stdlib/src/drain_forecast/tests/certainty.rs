@@ -1,5 +1,7 @@
 //! Which blocked drains are certain.
 
+use std::time::Duration;
+
 use super::*;
 
 /// Returns what blocks the drain of `w1` for good, one hour after the Unix epoch.

@@ -1,10 +1,12 @@
 //! The etcd that k3s and RKE2 contain. They install no `etcdctl`, so most verbs for etcd refuse it.
 
+use engine::inventory::{Inventory, Node};
 use engine::law::is_combined;
+use engine::problem::Failure;
 
-use crate::basics::*;
 use crate::host::Host;
 use crate::host::rancher::distribution;
+use crate::verb::Result;
 
 /// Returns the nodes with a member of an embedded etcd.
 pub fn members(inventory: &Inventory) -> Vec<&Node> {

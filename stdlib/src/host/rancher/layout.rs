@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use runtime::port::Command;
+use serde_json::Value as Json;
+
 use super::Distribution;
-use crate::basics::*;
 use crate::document;
 use crate::host::{Host, binary, systemd};
+use crate::verb::Result;
 
 /// The settings that kup needs: the flag, its short form, and the end of its variable.
 const SETTINGS: [(&str, &str, &str); 4] = [

@@ -1,10 +1,14 @@
 //! Hosts with k3s or RKE2. On both, a single binary contains all components of a node and runs as a systemd unit.
 
-use runtime::port::ShellError;
+use dsl::value::Version;
+use engine::inventory::Node;
+use engine::problem::{Failure, Reason};
+use runtime::action::Context;
+use runtime::port::{Command, Output, ShellError};
 
 use crate::args;
-use crate::basics::*;
 use crate::host::{Host, binary, failure};
+use crate::verb::Result;
 
 pub mod embedded_etcd;
 pub mod layout;

@@ -1,5 +1,7 @@
 //! Tests of the check of a kubelet's certificate, and certificates that other tests use too.
 
+use engine::problem::Failure;
+
 use super::*;
 use crate::components::settings::tests::{SHOW, unit};
 use crate::testing::fixture::Fixture;

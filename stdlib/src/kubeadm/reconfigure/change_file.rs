@@ -1,11 +1,14 @@
 //! Reads the file with changes for kubeadm's configuration, merges it, and says what it changes. The entries of lists
 //! such as `extraArgs` are identified by their names.
 
+use engine::problem::Failure;
 use indexmap::IndexMap;
+use runtime::action::Context;
+use serde_json::{Value as Json, json};
 
 use crate::components::configuration::{CLUSTER, ConfigurationKind, KUBELET};
-use crate::document::merge;
-use crate::verb::*;
+use crate::document::{self, merge};
+use crate::verb::Result;
 
 /// The parts of a ClusterConfiguration that have flags.
 const WITH_FLAGS: [&str; 4] = ["/apiServer", "/controllerManager", "/scheduler", "/etcd/local"];

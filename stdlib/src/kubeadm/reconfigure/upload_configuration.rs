@@ -1,12 +1,19 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Advice, Failure, Remedy};
+use runtime::action::{Action, Check, Context, Progress};
+use serde_json::Value as Json;
+
 use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfiguration, differences};
 use crate::components::yaml::yaml;
 use crate::kubeadm::ask_kubeadm;
 use crate::kubeadm::reconfigure::change_file;
 use crate::release::removed_flags;
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with, text_fields};
+use crate::{api, args};
 
 /// The fields of a ClusterConfiguration that only affect the manifests of static pods.
 const CLUSTER_MAY: [&str; 6] =
@@ -199,6 +206,8 @@ fn refusal(kind: &ConfigurationKind, path: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::components::configuration::REFLECTED;
     use crate::document::documents;

@@ -1,11 +1,18 @@
 //! `write kubelet configuration`: lets kubeadm write a node's kubelet configuration from the one in
 //! the cluster, and restarts the kubelet, because it only reads the file when it starts.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::api;
 use crate::components::configuration::KUBELET;
+use crate::host::Host;
 use crate::kubeadm::kubelet_files::CONFIG;
 use crate::kubeadm::{options, patches, warnings};
 use crate::node::restart_kubelet::RestartKubelet;
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with, text_fields};
 
 /// Reads this file. Fails if the node does not have it.
 pub(crate) async fn current(host: &Host) -> Result<String> {
@@ -63,6 +70,8 @@ impl Action for WriteKubeletConfiguration {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::components::configuration::REFLECTED;
     use crate::testing::fixture::Fixture;

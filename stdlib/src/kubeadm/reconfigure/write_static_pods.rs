@@ -4,17 +4,25 @@
 //! A pod runs with its new manifest when the API shows a new hash (`kubernetes.io/config.hash`) and the pod is Ready.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Class, Failure};
 use indexmap::IndexMap;
-use serde::Serialize;
+use runtime::action::{Action, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::components::component::{self, SERVER};
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
 use crate::components::settings;
+use crate::host::Host;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::kubeadm::{options, warnings};
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with, pending, read_text, text_fields};
+use crate::{api, document, handle};
 
 /// The configuration for kubeadm. It is outside the folder of the manifests, so that the kubelet does not run it.
 const CONFIG: &str = "/etc/kubernetes/kup-kubeadm.yaml";
@@ -201,6 +209,7 @@ mod tests {
     use super::*;
     use crate::components::configuration::{ConfigurationHash, REFLECTED};
     use crate::testing::fixture::{self, Fixture};
+    use crate::verb::record;
 
     const TEXT: &str = "apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\nkubernetesVersion: v1.33.4\n";
     const APISERVER: &str = "spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --advertise-address=10.0.0.1\n    - --secure-port=6444\n";

@@ -1,8 +1,15 @@
 //! `etcd remove member`: removes the member of a node from the etcd cluster, before the node is removed or after it was lost.
 //! A member that is only stopped still counts for the quorum. https://etcd.io/docs/v3.6/op-guide/runtime-configuration/
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::args;
 use crate::components::etcd::cluster::{Etcd, ListedMember};
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::{Result, done, needs};
 
 pub(crate) struct EtcdRemoveMember;
 

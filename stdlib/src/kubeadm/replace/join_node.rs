@@ -3,16 +3,25 @@
 //! reads them from a file, which kup deletes when kubeadm has ended.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Node;
+use engine::problem::{Class, Failure};
 use k8s_openapi::api::core::v1 as core;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::{Command, Output};
+use serde_json::{Value as Json, json};
 
+use crate::api;
 use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
 use crate::components::yaml::yaml;
 use crate::host::runtimes::Runtime;
-use crate::host::unit_log;
+use crate::host::{Host, background, failure, unit_log};
 use crate::kubeadm::reconfigure::write_static_pods;
 use crate::kubeadm::{options, patches, warnings};
-use crate::verb::*;
+use crate::verb::{Result, done, needs, pending};
 
 /// The file with the join configuration. It is in /run, so that a reboot deletes it if kup cannot.
 const CONFIG: &str = "/run/kup/join.yaml";

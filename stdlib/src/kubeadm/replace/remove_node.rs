@@ -1,10 +1,17 @@
 //! `reset node` and `delete node`: remove a node, first from its host, then from the cluster.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
 
+use crate::host::{Host, background, failure};
 use crate::kubeadm::replace::join_node::KUBELET;
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
+use crate::{api, args};
 
 const WHAT: &str = "`kubeadm reset`";
 

@@ -2,10 +2,17 @@
 //! apiservers, within the limits of the version skew policy. A control plane can only go back by one minor release,
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
-use crate::inventory;
+use dsl::value::Version;
+use engine::inventory::Inventory;
+use engine::problem::{Advice, Failure, Finding, Note, Remedy};
+use runtime::action::Context;
+
+use crate::checks::nameless;
+use crate::host::Host;
 use crate::kubeadm::{installer, restore_static_pods};
 use crate::release::skew::{apiservers, lag, unknown_apiserver};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args, inventory};
 
 /// Implements `check rollback`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -102,7 +109,6 @@ fn control_plane(cluster: &Inventory, to: &Version) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use engine::inventory::Node;
-
     use indexmap::IndexMap;
 
     use super::*;

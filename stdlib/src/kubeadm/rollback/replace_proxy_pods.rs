@@ -2,12 +2,18 @@
 //! go back while a newer kube-proxy runs.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::{Failure, Reason};
 use k8s_openapi::api::core::v1::Pod;
-use serde::Serialize;
+use runtime::action::{Action, Check, Context, Progress};
+use serde::{Deserialize, Serialize};
 
 use crate::node::drain::eviction::{self, EvictionResult, Target};
-use crate::verb::*;
+use crate::verb::{Result, count, done, needs, next_poll, pending};
+use crate::{api, args, handle};
 
 const PROXY: &str = "kube-proxy";
 

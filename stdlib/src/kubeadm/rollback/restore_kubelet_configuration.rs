@@ -4,12 +4,17 @@
 //! The Node object does not show whether a node needs this: kubeadm writes the configuration before the new kubelet starts, and
 //! that kubelet may never report its version. The backups of the installed kubeadm show it.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use runtime::action::{Action, Check, Context, Progress};
+
 use crate::host::binary::version_of;
-use crate::host::{FOLDER, freshness};
+use crate::host::{FOLDER, Host, freshness};
 use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
 use crate::kubeadm::reconfigure::write_kubelet_configuration::current;
 use crate::node::restart_kubelet::running_version;
-use crate::verb::*;
+use crate::verb::{Result, done, needs_with};
+use crate::{api, args};
 
 /// The folder with kubeadm's backups. Each upgrade creates a subfolder `kubeadm-kubelet-configNUMBER`.
 const BACKUPS: &str = "/etc/kubernetes/tmp";

@@ -3,9 +3,13 @@
 
 use std::sync::LazyLock;
 
+use dsl::value::Version;
+use engine::problem::Class;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use runtime::step_warnings::warn_in_step;
+use serde_json::{Value as Json, json};
 
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::expected_pod::{self, Settings};
@@ -13,7 +17,8 @@ use crate::kubeadm::options::{self, Options};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::registry;
 use crate::release::numbers;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, document};
 
 /// The file is part of the binary, and a test reads it.
 static TEMPLATES: LazyLock<Vec<Json>> =

@@ -4,11 +4,19 @@
 //! opens a port (kubernetes/kubernetes: cmd/kubelet/app/server.go, `NewKubeletCommand`). So it does not check its
 //! configuration or the names of feature gates; `check flags` does this.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Failure, Note};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+
+use crate::args;
 use crate::components::settings::Kubelet;
 use crate::finding::REMOVED_FLAG;
+use crate::host::Host;
 use crate::packages::downloaded::{Answer, Downloaded};
 use crate::release::removed_flags;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// A download that ends with the question to the kubelet.
 pub(crate) struct ThenAskKubelet<A>(pub(crate) A);

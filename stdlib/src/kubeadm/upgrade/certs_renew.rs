@@ -4,18 +4,26 @@
 //! A file on the node marks that the renewal has started. kup deletes it when the last pod has
 //! restarted. Until then, the certificates on disk are new, but the pods may still use the old ones.
 
-use serde::Serialize;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Class, Failure};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
 
 use crate::components::installers::is_kubeadm;
 use crate::components::settings::{Holds, Kubelet};
 use crate::health::probe;
 use crate::host::containers::{self, Container};
+use crate::host::{Host, failure};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::{kubelet_certificate, upgrade, warnings};
 use crate::node::service::address::{KUBE_VIP, kube_vip};
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::{Result, done, needs, pending};
+use crate::{args, handle, scripts};
 
 const KUBERNETES: &str = "/etc/kubernetes";
 const DEFAULT_DIRECTORY: &str = "/etc/kubernetes/pki";

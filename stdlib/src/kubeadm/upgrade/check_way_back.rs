@@ -2,13 +2,18 @@
 //! one. The run repeats this check after each pause, so it also passes while the upgrade is on its way. But it refuses to
 //! continue the upgrade of another run, because a rollback only undoes the changes of its own run.
 
+use dsl::value::{Minor, Version};
+use engine::problem::{Advice, Failure, Remedy};
+use runtime::action::Context;
+
 use crate::components::configuration::CLUSTER;
 use crate::finding::VERSION_SKEW;
 use crate::host::flags::{self, Flags};
 use crate::kubeadm::emulation::{self, Server, TABLE};
 use crate::kubeadm::expected_pod;
 use crate::release::{RELEASES, numbers};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, args};
 
 const NO_WAY_BACK: &str = "remove `rollback_window` to upgrade without a rollback window";
 
@@ -181,6 +186,8 @@ fn refuse(text: String, hint: &str) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use dsl::value::Value;
+
     use super::*;
 
     /// Each apiserver is `VERSION` or `VERSION as EMULATED`.

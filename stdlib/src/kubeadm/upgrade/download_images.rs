@@ -1,13 +1,22 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
-use crate::api::without_tag;
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use runtime::port::{Command, Output};
+use serde::Deserialize;
+
+use crate::api::{self, without_tag};
 use crate::components::configuration::CLUSTER;
 use crate::host::runtimes::{self, Runtime};
+use crate::host::{Host, background, failure};
 use crate::kubeadm::ask_kubeadm;
 use crate::kubeadm::registry::{self, component, of_control_plane};
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
+use crate::{args, scripts};
 
 const WHAT: &str = "the download";
 
@@ -170,6 +179,8 @@ async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<Stri
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value as Json, json};
+
     use super::*;
     use crate::kubeadm::upgrade::download_packages::DownloadPackages;
     use crate::testing::fixture::Fixture;

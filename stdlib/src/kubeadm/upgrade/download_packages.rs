@@ -2,11 +2,19 @@
 //! before the upgrade changes anything. It installs nothing, and does not change the node's repository. It also keeps the
 //! installed packages, so that a node without a way back stops the run at this point.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::problem::Note;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Output;
+
+use crate::args;
+use crate::host::{Host, background, failure};
 use crate::node::package_repository;
 use crate::packages::downloaded::Cache;
 use crate::packages::trusted_key::TrustedKey;
 use crate::packages::{InstallMode, KUBERNETES, Packages, old_packages};
-use crate::verb::*;
+use crate::verb::{Result, done, needs};
 
 const WHAT: &str = "the download";
 
@@ -123,6 +131,8 @@ async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&
 
 #[cfg(test)]
 mod tests {
+    use engine::inventory::PackageManager;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture};
 

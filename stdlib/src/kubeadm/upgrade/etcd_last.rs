@@ -6,14 +6,21 @@
 //!
 //! Between the two commands, the node looks upgraded. So a file on the node says that etcd is still missing.
 
+use dsl::value::Version;
+use runtime::action::Context;
+use runtime::port::Command;
+use serde_json::{Value as Json, json};
+
+use crate::args::{self, KubeadmUpgradeArgs, VerbArgs};
 use crate::components::component::SERVER;
 use crate::host::quote::in_one_shell;
+use crate::host::{Host, background};
 use crate::kubeadm::options::{KEEP_ETCD, Options};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::smooth::ServerChange;
 use crate::kubeadm::{etcd_servers, expected_pod};
 use crate::node::service::member_list::{self, PATCHES};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// A copy of the user's patches, because kubeadm takes only one folder. It also reads subfolders, in the order of the alphabet.
 /// So kup's patch is first, and does not depend on containers that the user adds.

@@ -4,18 +4,27 @@
 //! would leave this tag behind, and kubeadm would never upgrade etcd again. kubeadm needs no tag to keep the patch, because it
 //! skips an etcd that is newer than its own (kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/staticpods.go).
 
-use serde::Serialize;
+use std::time::Duration;
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::inventory::Node;
+use engine::problem::{Failure, Note};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+use serde::{Deserialize, Serialize};
+
+use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, SETTING};
 use crate::finding::IMAGE_REGISTRY;
+use crate::host::{Host, background};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::registry;
-use crate::kubeadm::upgrade::Component;
-use crate::kubeadm::upgrade::download_images;
-use crate::release;
-use crate::verb::*;
+use crate::kubeadm::upgrade::{Component, download_images};
+use crate::verb::{Result, done, needs, needs_with, pending, with_fields};
+use crate::{api, args, document, handle, release};
 
 const ETCD: &str = "etcd";
 
@@ -326,6 +335,7 @@ impl Action for PatchMember {
 mod tests {
     use super::*;
     use crate::testing::fixture::Fixture;
+    use crate::verb::text_fields;
 
     fn version(text: &str) -> Version {
         text.parse().unwrap()

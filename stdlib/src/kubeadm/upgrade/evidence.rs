@@ -4,14 +4,19 @@
 //! directory shows an upgrade even after kubeadm has restored the old manifests.
 //! kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/staticpods.go, `GetPathManagerForUpgrade`.
 
-use serde::Serialize;
+use dsl::value::Value;
+use engine::problem::Failure;
+use runtime::action::{Context, Progress};
+use runtime::failed_read::{OrLog, retried};
+use serde::{Deserialize, Serialize};
 
 use super::{VERSIONED, etcd_last};
 use crate::components::configuration::CLUSTER;
-use crate::host::hash;
+use crate::host::{Host, background, hash};
 use crate::kubeadm::options::Options;
 use crate::kubeadm::{manifest, restore_static_pods};
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, handle};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]

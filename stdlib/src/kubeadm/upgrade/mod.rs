@@ -1,24 +1,31 @@
 //! Upgrades a cluster (`kubeadm.kup`). The verbs share this code, which reads the versions of a control plane node and runs
 //! kubeadm as a detached command.
 
-use k8s_openapi::api::core::v1::Pod;
-use runtime::action::{Verb, verb};
+use std::time::Duration;
 
+use dsl::value::{Minor, Value, Version};
+use engine::problem::{Advice, Class, Culprit, Failure, Remedy};
+use k8s_openapi::api::core::v1::Pod;
+use runtime::action::{Context, Progress, Verb, verb};
+use runtime::failed_read::OrLog;
+use runtime::port::{Command, Output};
+
+use crate::args::{KubeadmApplyArgs, VerbArgs};
 use crate::checks::check;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
 use crate::components::installers;
-use crate::host::background::Unit;
+use crate::host::background::{self, Unit};
 use crate::host::cause::{decisive_line, quoted};
-use crate::host::{pod_log, unit_log};
+use crate::host::{Host, failure, pod_log, unit_log};
 use crate::kubeadm::options::{self, Options, Upgrade};
-use crate::kubeadm::warnings::KeepWarnings;
-use crate::kubeadm::{emulation, installer, set_version, warnings};
+use crate::kubeadm::warnings::{self, KeepWarnings};
+use crate::kubeadm::{emulation, installer, set_version};
 use crate::node::service::closed_port::{self, ClosedPort};
 use crate::node::service::old_server::{self, OldServer};
 use crate::packages::files::{self, BySource};
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, scripts};
 
 pub(crate) mod addons;
 mod ask_kubelet;

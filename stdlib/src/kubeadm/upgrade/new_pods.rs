@@ -4,13 +4,19 @@
 //!
 //! The first probe comes after 10 to 20 seconds, so only a pod that has restarted must become Ready.
 
+use std::time::Duration;
+
+use dsl::value::Value;
+use engine::problem::{Failure, Reason};
 use k8s_openapi::api::core::v1::Pod;
-use serde::Serialize;
+use runtime::action::{Context, Progress};
+use serde::{Deserialize, Serialize};
 
 use crate::components::etcd::member::MANIFESTS;
 use crate::health::{blame, pod};
-use crate::host::pod_log;
-use crate::verb::*;
+use crate::host::{Host, pod_log};
+use crate::verb::{Result, duration_value, next_poll, pending};
+use crate::{api, handle};
 
 /// The seconds in which the kubelet reports a component that exits on startup.
 const SETTLE: u64 = 3;

@@ -4,17 +4,22 @@
 //! `--shutdown-send-retry-after` is not among them, because it answers 429 on open connections.
 //! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
 
+use engine::problem::Failure;
+use runtime::action::Context;
+use serde_json::Value as Json;
+
 use crate::components::component::SERVER;
 use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::shutdown::{DELAY, WATCHES};
 use crate::components::yaml::yaml;
-use crate::host::{facts, flags};
+use crate::host::{Host, facts, flags};
 use crate::kubeadm::etcd_servers::FLAG as MEMBERS;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::manifest;
 use crate::kubeadm::options::Options;
 use crate::kubeadm::patches::Patches;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, document};
 
 const NAMES: [&str; 2] = [DELAY.0, WATCHES.0];
 

@@ -1,11 +1,18 @@
 //! `kubeadm upgrade apply`: upgrades the first control plane node and the ClusterConfiguration. With `emulate=true`, the
 //! undo restores the manifests and the ClusterConfiguration, because the cluster has stored nothing new.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::download::Download;
+
 use crate::components::configuration::CLUSTER;
+use crate::host::{Host, background};
 use crate::kubeadm::options::{Options, Upgrade};
-use crate::kubeadm::upgrade::{download_images, evidence};
-use crate::kubeadm::{restore_static_pods, upgrade};
-use crate::verb::*;
+use crate::kubeadm::restore_static_pods;
+use crate::kubeadm::upgrade::{self, download_images, evidence};
+use crate::verb::{Result, done, needs_with, with_fields};
+use crate::{api, args};
 
 /// What the undo state has besides the manifests: the ClusterConfiguration, and its annotation.
 const CONFIGURATION: &str = "configuration";
@@ -101,6 +108,9 @@ async fn has_upgraded_node(cx: &Context, host: &Host, target: &Version, options:
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use engine::problem::Class;
+    use serde_json::json;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};

@@ -2,13 +2,20 @@
 //! the static pods of a control plane node, and the kubelet configuration of every node. With `emulate=true`, the undo
 //! restores the static pods.
 
+use async_trait::async_trait;
+use dsl::value::{Value, Version};
+use engine::inventory::Node;
+use engine::problem::Failure;
+use runtime::action::{Action, Check, Context, Progress};
+
+use crate::api;
 use crate::components::settings::Kubelet;
-use crate::host::windows;
+use crate::host::{Host, background, windows};
 use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
 use crate::kubeadm::options::{Options, Upgrade};
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
 use crate::release::removed_flags;
-use crate::verb::*;
+use crate::verb::{Result, done, needs, needs_with};
 
 /// The configuration of the kubelet on Windows, where kubeadm writes to the system drive.
 const CONFIG_ON_WINDOWS: &str = r"C:\var\lib\kubelet\config.yaml";
@@ -137,6 +144,9 @@ fn config(host: &Host) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::{self, Fixture, perform};
 

@@ -1,12 +1,21 @@
 //! `kubeadm upgrade plan`: reports what kubeadm would upgrade. It also runs kubeadm's health
 //! checks, which create a Job in the cluster. kup therefore never runs it while it makes a plan.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::problem::{Class, Failure};
 use indexmap::IndexSet;
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::port::Command;
+use runtime::step_warnings::warn_in_step;
+use serde::Deserialize;
 
+use crate::host::{Host, failure};
 use crate::kubeadm::options::Options;
 use crate::kubeadm::upgrade::addons;
 use crate::kubeadm::warnings;
-use crate::verb::*;
+use crate::verb::{Result, needs};
+use crate::{api, args};
 
 pub(crate) struct KubeadmPlan;
 

@@ -1,12 +1,22 @@
 //! `wait renewal`: waits for a control plane node after `certs renew`, without the API. Such a run knows only the nodes that
 //! the user has listed, so this also asks etcd for the others.
 
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Node;
+use engine::problem::{Failure, Note};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+use serde::Deserialize;
+
+use crate::document;
 use crate::health::probe;
-use crate::host::containers;
 use crate::host::flags::{self, Flags};
+use crate::host::{Host, containers, failure};
 use crate::hosts::ssh_list;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::verb::*;
+use crate::verb::{Result, needs, pending, read_number};
 
 /// After this many polls, a restarted etcd member has had time to rejoin its quorum.
 const POLLS_FOR_QUORUM: i64 = 20;

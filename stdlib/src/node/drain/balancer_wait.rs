@@ -1,12 +1,17 @@
 //! The wait of a drain for the load balancers of Services. kube-proxy passes their traffic on while the pods leave. So only the pods
 //! behind such a Service wait, and the end of the drain.
 
+use std::time::Duration;
+
+use runtime::action::Context;
+
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
-use crate::api::{LiveNode, Source};
+use crate::api::{self, LiveNode, Source};
 use crate::applications::{Drains, Watch};
+use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::{balancers, marks};
-use crate::verb::*;
+use crate::verb::{Problem, Result};
 
 /// Marks a node for load balancers and autoscalers. The wait begins if the node has left a load balancer that has an address.
 pub(super) async fn add_marks(

@@ -2,24 +2,29 @@
 //! the budget never allows an eviction.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use engine::problem::{Culprit, Reason};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 
 use crate::applications::lacks_surge;
 use crate::applications::placement::cordoned_for;
 use crate::applications::rules::{Pdb, PdbVerdict};
 use crate::applications::wait::startup_allowance;
-use crate::health;
+use crate::args::{DrainArgs, VerbArgs};
 use crate::health::lost::Absence;
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{
     allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one,
 };
-use crate::verb::*;
+use crate::verb::{Problem, and_more, first_of};
 use crate::workload::Workload;
+use crate::{api, health};
 
 /// The maximum number of nodes to look up, because this is repeated every few seconds, and to name.
 const NODES: usize = 5;

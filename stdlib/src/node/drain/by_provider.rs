@@ -1,12 +1,15 @@
 //! A provider deletes emptyDirs and pods without a controller when it drains a node, and asks nobody. So kup asks before.
 
+use engine::inventory::Node;
 use futures::{StreamExt, TryStreamExt};
+use runtime::action::Context;
 
 use super::filters::sort_pods;
 use super::losses::Losses;
 use super::permissions::Permissions;
-use crate::inventory;
-use crate::verb::*;
+use crate::args::{NodeGroupArgs, VerbArgs};
+use crate::verb::Result;
+use crate::{api, inventory};
 
 /// How many nodes are read at the same time.
 const AT_ONCE: usize = 32;

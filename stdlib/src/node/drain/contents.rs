@@ -1,11 +1,11 @@
 //! What a pod loses in an eviction: the data in its emptyDirs, and its work if it runs to an end.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::verb::*;
 use crate::workload::{PodIdentity, Workload, is_known_to_end};
 
 /// The words in the paths of files that a pod usually creates again at its start. They only sort the list for a person.

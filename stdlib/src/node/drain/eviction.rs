@@ -1,12 +1,15 @@
 //! Sends an eviction request and interprets the response. kup builds the request itself, because `Api::evict` of kube 5
 //! writes `delete_options` instead of `deleteOptions`. The server would then ignore the grace period and the precondition.
 
+use std::time::Duration;
+
+use engine::problem::{Class, Failure};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, Preconditions};
 use kube::core::Status;
 
+use crate::api;
 use crate::scheduling::budgets::why_exhausted;
-use crate::verb::*;
 
 /// How long to wait after a response without `retryAfterSeconds`. kubectl waits for the same time.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -198,6 +201,8 @@ impl std::fmt::Display for Target {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value as Json, json};
+
     use super::*;
 
     fn target() -> Target {

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use engine::problem::{Advice, Remedy};
+
 use super::kubevirt;
 use super::pods::{DrainedPod, daemon_sets, pods_on};
 use crate::api::Source;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The additional evictions that the playbook allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -122,6 +124,9 @@ pub(crate) fn verdict(
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Failure;
+    use serde_json::{Value as Json, json};
+
     use super::*;
 
     const BOTH: AllowedEvictions = AllowedEvictions { emptydir: true, unmanaged: true };

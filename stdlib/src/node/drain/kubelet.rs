@@ -1,12 +1,17 @@
 //! Finds out whether the kubelet of a node can stop pods. If it cannot, a drain would only wait for its timeout.
 
+use std::time::Duration;
+
 use engine::problem::culprit::ABSENCE;
+use engine::problem::{Culprit, Reason};
+use runtime::action::Context;
 
 use super::pods::{DrainedPod, overdue};
 use super::work::DrainState;
 use crate::api::LiveNode;
+use crate::args::{DrainArgs, VerbArgs};
 use crate::health;
-use crate::verb::*;
+use crate::verb::{Problem, Result};
 
 /// A kubelet that only restarts is back after this time. Then kup asks its node.
 const USUAL_RESTART: Duration = Duration::from_secs(30);

@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use engine::problem::Failure;
 use kube::api::ListParams;
+use serde_json::Value as Json;
 
 use super::pods::{DrainedPod, Migration};
-use crate::verb::*;
+use crate::api;
+use crate::verb::Result;
 
 /// What helps if KubeVirt denies the eviction of a machine.
 pub(crate) const FIX: &str =
@@ -84,6 +87,8 @@ fn migration_of(name: &str, machine: &Json) -> Option<Migration> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

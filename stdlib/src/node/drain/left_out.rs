@@ -1,15 +1,17 @@
 //! Keeps pods away from a broken node that a run leaves out. Such a node is often the emptiest one, so the scheduler sends it the
 //! pods of each further drain.
 
+use async_trait::async_trait;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Quarantine;
 use runtime::session::Session;
+use serde_json::json;
 
 use super::eviction::{self, EvictionResult, Target};
-use crate::api::Source;
+use crate::api::{self, Source};
 use crate::health::{self, blame};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, cordon_owner};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How many stuck pods of a node are judged.
 const MOST_JUDGED: usize = 5;

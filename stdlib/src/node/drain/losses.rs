@@ -2,11 +2,14 @@
 //! node, and a plan for all nodes, so both come to the same decision about each application.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use engine::problem::{Advice, Failure, Reason};
 
 use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
 use super::permissions::Permissions;
 use super::pods::{DrainedPod, claims};
-use crate::verb::*;
+use crate::verb::{Problem, Result, and_more, count, duration_value, first_of};
 
 /// How many applications or pods a sentence names.
 const NAMED: usize = 3;

@@ -8,21 +8,31 @@
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
 
-use engine::problem::Awaited;
-use k8s_openapi::api::core::v1::Pod;
-use runtime::pod;
+use std::time::Duration;
 
-use crate::api::Source;
+use async_trait::async_trait;
+use dsl::value::Value;
+use engine::inventory::Inventory;
+use engine::problem::{Awaited, Class, Culprit, Note, Reason};
+use filters::SortedPods;
+use k8s_openapi::api::core::v1::Pod;
+use permissions::Permissions;
+use pods::{DrainedPod, overdue, pods_on};
+use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::pod;
+use work::{DrainState, POLL_INTERVAL, PodToEvict};
+
+use crate::api::{self, Source};
 use crate::applications::{Drains, Watch};
+use crate::args::{self, DrainArgs, VerbArgs};
 use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::volumes::Volumes;
-use crate::verb::*;
-use filters::SortedPods;
+use crate::verb::{
+    Problem, Result, and_more, count, done, duration_value, needs, next_poll, pending, read_texts,
+};
+
 pub(crate) use filters::sort_pods;
-use permissions::Permissions;
-use pods::{DrainedPod, overdue, pods_on};
-use work::{DrainState, POLL_INTERVAL, PodToEvict};
 
 mod balancer_wait;
 mod budget;

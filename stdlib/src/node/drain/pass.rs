@@ -1,8 +1,11 @@
 //! One pass of a drain over its pods: asks which of them may leave now, evicts those, and records the API's answers.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use engine::problem::Awaited;
+use engine::problem::{Awaited, Reason};
+use runtime::action::Context;
+use runtime::step_warnings::warn_in_step;
 
 use super::eviction::{self, EvictionResult, Target};
 use super::pods::{DrainedPod, pods_on};
@@ -12,7 +15,8 @@ use crate::api::Source;
 use crate::applications::eviction::{Eviction, bypass};
 use crate::applications::wait::failed_create::failed_create_beside;
 use crate::applications::{Drains, Watch};
-use crate::verb::*;
+use crate::args::{self, DrainArgs, VerbArgs};
+use crate::verb::Result;
 
 /// The end of the reason for a pod that [`postpone`] has returned.
 const POSTPONED: &str = "are evicted first";

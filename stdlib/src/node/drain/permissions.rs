@@ -1,14 +1,18 @@
 //! What the user allows a drain to delete, and for which pods it waits instead.
 
+use std::time::Duration;
+
 use engine::plan::{Plan, Step};
-use engine::problem::named;
+use engine::problem::{Failure, named};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use runtime::action::Context;
 
 use super::filters::AllowedEvictions;
 use super::pods::DrainedPod;
+use crate::args::{DrainArgs, NodeGroupArgs, Permission, VerbArgs};
 use crate::finding::DATA_LOSS;
 use crate::scheduling::{label_selector, selects};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// A plan expects that a pod of this age or less finishes while its drain waits. Such pods come and go all the time.
 const SHORT_WORK: Duration = Duration::from_secs(15 * 60);

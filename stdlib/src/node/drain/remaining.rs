@@ -1,13 +1,17 @@
 //! Counts the pods that a drain would evict. kup does this before a step that needs a drained node, if a task of the user claims
 //! to drain it.
 
+use async_trait::async_trait;
+use engine::problem::Failure;
 use runtime::action::DrainCheck;
+use runtime::failed_read::retried;
 use runtime::port::Ports;
+use runtime::step_warnings::warn_in_step;
 
 use super::filters::SortedPods;
 use super::pods::{daemon_sets, pods_on};
 use crate::api::Source;
-use crate::verb::*;
+use crate::verb::{Result, count, first_of};
 
 /// Looks the pods of a node up in the Kubernetes API.
 pub(crate) struct RemainingPods;
@@ -48,6 +52,9 @@ impl DrainCheck for RemainingPods {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+    use serde_json::json;
+
     use super::*;
     use crate::testing::Cluster;
     use crate::testing::fixture::Fixture;

@@ -2,13 +2,18 @@
 //! which then creates another one. The old pod still serves, and the Deployment itself never changes, so a crash leaves nothing to
 //! repair there. <https://kubernetes.io/docs/concepts/workloads/controllers/replicaset/#isolating-pods-from-a-replicaset>
 
+use std::time::Duration;
+
+use engine::problem::{Class, Failure};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Api, ListParams, Patch, PatchParams};
+use runtime::action::Context;
+use serde_json::{Value as Json, json};
 
 use super::pods::{DrainedPod, pods_on};
-use crate::api::Source;
-use crate::verb::*;
+use crate::api::{self, Source};
+use crate::verb::Result;
 use crate::workload::REPLACED;
 
 /// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.

@@ -1,16 +1,21 @@
 //! The wait of a drain for the volumes of its evicted pods. Until they are detached, no other node can start a pod that needs one.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use engine::problem::Class;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use runtime::action::Context;
+use runtime::step_warnings::warn_in_step;
 
 use super::filters::SortedPods;
 use super::pods::claims;
 use super::work::DrainState;
+use crate::api;
 use crate::applications::Drains;
 use crate::scheduling::attachments::Attachments;
-use crate::verb::*;
+use crate::verb::{Problem, Result};
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
 /// forces this after six minutes, so a longer wait would not help.

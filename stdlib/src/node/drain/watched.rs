@@ -12,11 +12,13 @@
 
 use std::sync::Arc;
 
+use runtime::action::Context;
+
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
-use crate::api::{LiveNode, Source};
+use crate::api::{self, LiveNode, Source};
 use crate::applications::{PodState, Watch};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// Returns the pods that are left of a drain, and its node. Of each pod, only the name and the end are certain to be there.
 pub(super) async fn node_and_pods(

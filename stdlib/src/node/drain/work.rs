@@ -1,9 +1,15 @@
 //! The handle of a drain: the pods to evict and their progress. Another process can continue the
 //! drain with it. An outdated handle does no harm, because each eviction contains the UID of the pod.
 
+use std::time::Duration;
+
+use dsl::value::Value;
+use engine::problem::{Advice, Failure, Reason, Remedy};
+use serde_json::json;
+
 use super::eviction::Target;
 use super::pods::DrainedPod;
-use crate::verb::*;
+use crate::verb::{Result, count, number, read_text, read_texts, record, texts};
 
 /// How often the node is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -178,7 +184,10 @@ fn pod_of_record(pod: &Value) -> Option<PodToEvict> {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Culprit;
+
     use super::*;
+    use crate::verb::with_fields;
 
     fn state() -> DrainState {
         let target = |name: &str| Target { uid: "u-1".into(), namespace: "shop".into(), name: name.into() };

@@ -4,15 +4,21 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use runtime::action::Context;
 use runtime::address::Address;
-use serde::Serialize;
+use runtime::failed_read::if_available;
+use runtime::port::Command;
+use runtime::step_warnings::warn_in_step;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::{MANIFESTS, STOPPED};
 use crate::components::{component, settings};
+use crate::document;
 use crate::host::containers::{self, Container};
-use crate::host::flags;
-use crate::verb::*;
+use crate::host::{Host, flags};
+use crate::verb::Result;
 
 /// The systemd unit of keepalived.
 const UNIT: &str = "keepalived";

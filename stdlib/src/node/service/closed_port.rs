@@ -8,18 +8,24 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use dsl::value::{Value, Version};
+use engine::problem::Class;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
 use runtime::session::Session;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
 
 use super::address::{Endpoint, port_of};
 use super::firewall::{self, Rule};
+use crate::args::KubeadmApplyArgs;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::MANIFESTS;
 use crate::components::settings;
-use crate::host::flags;
+use crate::host::{Host, failure, flags};
 use crate::release::{RELEASES, numbers};
-use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{api, document, handle, scripts};
 
 const KUBECONFIG: &str = "/etc/kubernetes/kubelet.conf";
 

@@ -6,8 +6,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use engine::problem::Failure;
+use runtime::port::Command;
+
+use crate::host::{Host, background, failure};
 use crate::scripts;
-use crate::verb::*;
+use crate::verb::Result;
 
 const UNIT: &str = "kup-closed-port";
 const CHAIN: &str = "KUP-CLOSED-PORT";
@@ -103,6 +107,8 @@ pub(crate) async fn remove(host: &Host) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::Fixture;
 

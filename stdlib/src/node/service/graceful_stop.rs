@@ -5,16 +5,24 @@
 //! The commands run as one transient unit on the node, and the last one starts the kubelet. So the kubelet also starts if a
 //! stop fails, or if kup crashes.
 
+use dsl::value::Version;
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
+use runtime::port::Command;
+
 use super::address::Endpoint;
 use super::{has_other_server, member_list, others};
+use crate::api;
 use crate::applications::decide_alone;
+use crate::args::{KubeletRestartArgs, VerbArgs};
 use crate::components::shutdown;
 use crate::health::probe;
-use crate::host::containers;
 use crate::host::flags::Flags;
 use crate::host::quote::in_one_shell;
+use crate::host::{Host, background, containers, failure};
 use crate::node::restart_kubelet::running_version;
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(crate) const UNIT: &str = "kup-restart-kubelet.service";
 

@@ -3,16 +3,22 @@
 //! handover, and undoes it after some seconds. It does this in one call, because its journal may need the API too.
 
 use std::fmt;
+use std::time::Duration;
 
+use engine::problem::{Advice, Culprit, Failure, Remedy};
 use futures::StreamExt;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
+use runtime::port::Command;
 
 use super::POLL_INTERVAL;
 use super::address::{self, Endpoint, Holder};
 use super::mark::Mark;
+use crate::api;
 use crate::host::quote::in_one_shell;
-use crate::host::together;
+use crate::host::{Host, failure, together};
 use crate::scheduling::balancers;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How long another node has to take over. keepalived and kube-vip usually need a second or two. If none takes over, the
 /// restart of the holder adds about five seconds to the outage.

@@ -1,10 +1,13 @@
 //! The file on a node that says what kup has taken away from it. kup writes it before the first change, and deletes it after
 //! the last one. So any later process, also that of another run, can bring the node back.
 
-use serde::Serialize;
+use engine::problem::Failure;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::address::Holder;
-use crate::verb::*;
+use crate::host::Host;
+use crate::verb::Result;
 
 pub(crate) const MARK: &str = "/var/lib/kup/out-of-service";
 

@@ -5,13 +5,17 @@
 //! pkg/server/options/etcd.go, `StringSliceVar`). Without this line, the manifest is the one that kubeadm would write.
 //! The mark of the node has the flag before the manifest does, so each `return to service` finds it.
 
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
+use runtime::port::Command;
+
 use super::mark::Mark;
 use crate::components::component::SERVER;
 use crate::components::etcd::cluster::Etcd;
 use crate::components::etcd::member::MANIFESTS;
 use crate::health::servers;
-use crate::host::containers;
-use crate::verb::*;
+use crate::host::{Host, containers};
+use crate::verb::{Problem, Result};
 
 const FLAG: &str = "--etcd-servers=";
 

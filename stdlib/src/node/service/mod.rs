@@ -13,15 +13,26 @@ pub(crate) mod member_list;
 pub(crate) mod old_server;
 pub(crate) mod others;
 
-use dsl::node_command::for_node;
+use std::time::Duration;
 
-pub(crate) use self::mark::MARK;
+use async_trait::async_trait;
+use dsl::node_command::for_node;
+use dsl::value::Value;
+use engine::problem::{Culprit, Failure, Note, Reason};
+use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+
 use self::mark::Mark;
 use self::others::has_other_server;
 use crate::applications::decide_alone;
+use crate::args::{self, LeaveServiceArgs, VerbArgs};
 use crate::etcd::move_leader;
 use crate::health::servers;
-use crate::verb::*;
+use crate::host::{Host, failure};
+use crate::verb::{Problem, Result, done, needs, pending};
+
+pub(crate) use self::mark::MARK;
 
 /// How often kup looks at the address and at the API server.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

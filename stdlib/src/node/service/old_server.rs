@@ -4,15 +4,22 @@
 //!
 //! This only saves time, so no failure here stops a step.
 
-use serde::Serialize;
+use std::time::Duration;
 
+use dsl::value::Value;
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
+use serde::{Deserialize, Serialize};
+
+use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::components::component::{self, SERVER};
 use crate::components::etcd::member::MANIFESTS;
 use crate::components::shutdown;
+use crate::handle;
 use crate::health::probe;
 use crate::host::flags::Flags;
-use crate::host::{containers, hash};
-use crate::verb::*;
+use crate::host::{Host, containers, hash};
 
 /// The time for the requests that were open when the port closed.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);

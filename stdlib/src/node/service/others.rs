@@ -1,11 +1,15 @@
 //! Finds out what can really take over from a control plane node. The inventory only says what exists, so kup asks the hosts.
 //! A caller holds the lock of [`crate::applications::decide_alone`] until it has recorded its decision on its node.
 
+use engine::inventory::Node;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, retried};
+
 use super::{MARK, graceful_stop};
 use crate::components::etcd::cluster::Etcd;
 use crate::health::servers;
-use crate::host::together;
-use crate::verb::*;
+use crate::host::{Host, together};
+use crate::verb::Result;
 
 /// Returns whether a host is a control plane node, and the cluster has another one.
 pub(super) fn has_other_server(cx: &Context, host: &Host) -> bool {

@@ -3,8 +3,12 @@
 
 use dsl::program::Property;
 use engine::checkpoint::is_addon;
+use engine::inventory::Node;
 use engine::node_test::Facts;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
+use runtime::action::Context;
+use runtime::failed_read::retried;
 
 use super::test_pod::{passed, regression, try_on};
 use super::{Regression, WITNESS};
@@ -12,7 +16,7 @@ use crate::host::try_together;
 use crate::node_test::Tester;
 use crate::node_test::facts::{self, OK, POD, TEST};
 use crate::node_test::look::Look;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 
 /// A comparison ends with the first batch that has a regression.
 const BATCH: usize = 32;

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use kube::api::ListParams;
+use serde_json::Value as Json;
 
 use super::round::Round;
 use super::{API_SERVICE, Regression};
+use crate::api;
 use crate::finding::CLUSTER_REGRESSION;
 use crate::node_test::facts::{FAILED, OK};
-use crate::verb::*;
+use crate::verb::Result;
 
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 

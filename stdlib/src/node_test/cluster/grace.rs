@@ -1,9 +1,12 @@
 //! Repeats a comparison while its regressions may still heal. Operators restart when the only API server is down, for example.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use engine::node_test::Facts;
+use engine::problem::Reason;
 use engine::problem::culprit::LastingProblem;
+use runtime::action::Context;
 use runtime::applications::OnWait;
 
 use super::round::Round;
@@ -12,7 +15,7 @@ use crate::applications::Watch;
 use crate::applications::health::crashes;
 use crate::node_test::facts::TEST;
 use crate::node_test::{Tester, outcome};
-use crate::verb::*;
+use crate::verb::{Result, and_more, next_poll};
 
 /// How long anything but a workload may be broken or unknown.
 const GRACE: Duration = Duration::from_secs(3 * 60);

@@ -26,13 +26,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use dsl::value::Value;
 use engine::applications::Count;
 use engine::checkpoint::{Checked, WORKLOAD};
 use engine::checkpoint_schedule::{Schedule, can_compare};
 use engine::event::Event;
+use engine::inventory::Inventory;
 use engine::node_test::Facts;
 use engine::plan::{Step, StepId, service};
+use engine::problem::{Failure, Finding, Reason};
+use runtime::action::Context;
 use runtime::applications::OnWait;
+use runtime::failed_read::{OrLog, retried};
 use runtime::node_tests::Moment;
 use runtime::session::Session;
 
@@ -40,7 +45,7 @@ use self::round::Round;
 use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
 use super::{Tester, outcome, policy};
 use crate::applications::health::listed::{Before, without_template};
-use crate::verb::*;
+use crate::verb::Result;
 
 // The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
 const API_SERVICE: &str = "api-service";

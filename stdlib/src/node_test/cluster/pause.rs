@@ -3,11 +3,13 @@
 use dsl::program::{Effect, Kind};
 use engine::checkpoint::{Notes, node_in_turn};
 use engine::plan::{Plan, StepId, Undo};
+use engine::problem::{Advice, Class, Culprit, Failure, Finding};
 use indexmap::IndexSet;
+use runtime::action::Context;
 
 use super::{Regression, WORKLOAD};
 use crate::node_test::outcome;
-use crate::verb::*;
+use crate::verb::first_of;
 
 /// How many regressions, steps or nodes a message names.
 const MOST_NAMED: usize = 3;

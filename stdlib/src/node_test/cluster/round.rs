@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
+use engine::problem::Failure;
+use runtime::action::Context;
 
 use super::{
     ADMISSION, API_SERVICE, Regression, WORKLOAD, all_nodes, api_services, test_pod, untested, workloads,
 };
+use crate::api;
 use crate::applications::Drains;
 use crate::applications::admission::{self, Admission};
 use crate::node_test::Tester;
 use crate::node_test::facts::{self, OK};
-use crate::verb::*;
+use crate::verb::Result;
 
 const NO_WORKLOADS: &str =
     "workloads, because kup is not allowed to list Deployments, StatefulSets and DaemonSets";

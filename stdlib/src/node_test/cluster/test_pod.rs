@@ -3,13 +3,20 @@
 
 use std::collections::BTreeMap;
 
+use engine::inventory::Node;
 use engine::node_test::Facts;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Pod;
+use runtime::action::Context;
+use runtime::failed_read::{OrLog, if_available};
+use serde_json::{Value as Json, json};
 
 use super::round::Round;
 use super::{Regression, untested};
+use crate::api;
 use crate::finding::CLUSTER_REGRESSION;
 use crate::health::blame::SCHEDULER_HINT;
+use crate::host::Host;
 use crate::node_test::facts::{
     self, API, DNS, ESSENTIAL, LARGE_PACKETS, OK, POD, SCHEDULER, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
     subject_of,
@@ -17,7 +24,7 @@ use crate::node_test::facts::{
 use crate::node_test::look::{self, Look};
 use crate::node_test::on_host::{self, Tools};
 use crate::node_test::{Tester, compare, hints, in_api, network, outcome, pod};
-use crate::verb::*;
+use crate::verb::Result;
 
 /// The tests that one change can break on all nodes.
 pub(super) const TESTS: [&str; 7] = [SCHEDULER, POD, API, DNS, TO_OTHER_NODE, LARGE_PACKETS, SERVICE_UPDATES];

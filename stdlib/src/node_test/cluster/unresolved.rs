@@ -4,16 +4,20 @@
 use engine::claim::Name;
 use engine::node_test::Facts;
 use engine::plan::{Plan, Step};
+use engine::problem::Finding;
+use runtime::action::Context;
+use runtime::failed_read::{if_available, retried};
 use runtime::session::Session;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{API_SERVICE, WORKLOAD};
+use crate::api;
 use crate::api::lease::{Content, REGRESSIONS, Record};
 use crate::applications::health::listed::{Before, without_template};
 use crate::finding::ADMISSION;
 use crate::node_test::facts::{self, OK, TEST};
 use crate::playbook_id::PlaybookId;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 
 static RECORD: Record<'static, Regressions> = Record::at(REGRESSIONS);
 

@@ -2,14 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::inventory::Node;
+use engine::problem::Reason;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
+use runtime::action::Context;
+use runtime::failed_read::if_available;
 
 use super::all_nodes::is_manifest_or_chart;
 use super::round::Round;
 use super::{Regression, WORKLOAD};
+use crate::api;
 use crate::applications::health::Evidence;
 use crate::applications::health::listed::{Before, Listed, Workloads, list_kind};
 use crate::applications::{Watch, title};
@@ -17,7 +22,7 @@ use crate::finding::NOT_RECOVERED;
 use crate::health::blame::find_unready;
 use crate::health::pod::not_ready_anywhere;
 use crate::node_test::{Tester, facts};
-use crate::verb::*;
+use crate::verb::{Result, count};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;

@@ -1,14 +1,18 @@
 //! Finds what a node has now, and will not have after a boot: services that are not enabled, and mounts and settings that somebody
 //! has changed only in the running system.
 
+use engine::inventory::Node;
+use runtime::action::Context;
+
 use super::start;
+use crate::checks::Findings;
 use crate::components::settings::{self, Holds};
 use crate::finding::{LOST_AT_BOOT, NOT_ENABLED};
 use crate::host::facts::{self, Facts, Query};
 use crate::host::quote::{quoted, quoted_if_needed};
 use crate::host::runtimes::{self, Runtime};
-use crate::host::{rancher, systemd};
-use crate::verb::*;
+use crate::host::{Host, failure, rancher, systemd};
+use crate::verb::Result;
 
 pub(super) const FSTAB: &str = "/etc/fstab";
 const MOUNTS: &str = "/proc/mounts";

@@ -1,12 +1,18 @@
 //! Checks that each PDB in `bypass_pdbs` exists, and that kup may delete its pods.
 
 use engine::plan::{Plan, StepId};
+use engine::problem::Finding;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use runtime::action::Context;
+use runtime::failed_read::retried;
 
 use super::Found;
+use crate::api;
+use crate::args::DrainArgs;
+use crate::checks::nameless;
 use crate::finding::DISRUPTION_BUDGET;
 use crate::node::drain::eviction::grant_deletion;
-use crate::verb::*;
+use crate::verb::Result;
 
 pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Found> {
     let mut all = Vec::new();

@@ -1,18 +1,24 @@
 //! Finds the certificates that expire before `kubeadm upgrade` can renew them, for example while the run waits for its window.
 
+use std::time::Duration;
+
+use engine::inventory::Node;
 use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, StepId};
+use engine::problem::{Advice, Remedy};
 use indexmap::IndexMap;
+use runtime::action::Context;
+use runtime::failed_read::retried;
 use runtime::local_files;
 use runtime::session::Session;
 
 use super::{Found, context, doubt_about, merge};
+use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::finding::{CERTIFICATE_EXPIRY, is_renewal};
-use crate::host::together;
+use crate::host::{Host, together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate::SOON;
 use crate::preflight::check_certificates::AUTHORITY;
-use crate::verb::*;
 
 /// The certificates without which kubeadm cannot reach the API server or etcd. An upgrade may survive the expiry of the others.
 const ESSENTIAL: [&str; 5] = ["admin.conf", "apiserver", "ca", "etcd-ca", "etcd-server"];

@@ -1,14 +1,21 @@
 //! Finds the excluded nodes that make kubeadm refuse an upgrade. kubeadm checks the kubelet version of every Node object, even if
 //! its machine is gone (k/k: cmd/kubeadm/app/phases/upgrade/policy.go).
 
+use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::plan::{self, Plan, StepId};
+use engine::problem::{Advice, Remedy};
+use runtime::action::Context;
+use runtime::failed_read::retried;
 
 use super::{Found, is_inevitable};
+use crate::api;
+use crate::args::{KubeadmUpgradeArgs, VerbArgs};
+use crate::checks::nameless;
 use crate::finding::VERSION_SKEW;
 use crate::health::lost::Absence;
 use crate::release::skew::lag;
-use crate::verb::*;
+use crate::verb::Result;
 
 struct Excluded {
     name: String,

@@ -3,17 +3,23 @@
 //! <https://github.com/cilium/cilium/issues/40735>
 
 use dsl::program::Effect;
+use engine::inventory::Node;
 use engine::law::kept_out;
 use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, Step};
+use engine::problem::Finding;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::ListParams;
+use runtime::action::Context;
+use runtime::failed_read::{if_available, retried};
 use runtime::local_files;
+use serde_json::Value as Json;
 
 use super::Found;
-use crate::checks::MOST_NAMED;
+use crate::api;
+use crate::checks::{MOST_NAMED, nameless};
 use crate::finding::SINGLE_POINT;
-use crate::verb::*;
+use crate::verb::{Result, first_of};
 
 /// Cilium ignores Services with another `loadBalancerClass`. <https://docs.cilium.io/en/stable/network/l2-announcements/>
 const CLASS: &str = "io.cilium/l2-announcer";
@@ -76,6 +82,8 @@ fn is_announced(spec: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::testing::{Cluster, context, named};
 

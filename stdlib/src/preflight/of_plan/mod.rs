@@ -4,30 +4,38 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dsl::program::{Effect, Kind, Property, Role};
+use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::component::versioned;
+use engine::inventory::{Inventory, Node};
 use engine::plan::effects::Change::Start;
 use engine::plan::effects::{Answer, Change, Effects};
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
+use runtime::action::Context;
+use runtime::failed_read::{if_available, retried};
 use runtime::local_files;
 use runtime::session::Session;
 
 use crate::applications::pre_cordon::admission_tests;
+use crate::args::{InstallRuntimeArgs, OsUpgradeArgs, VerbArgs};
+use crate::checks::{Findings, nameless};
 use crate::components::settings::Kubelet;
 use crate::container_runtime::{cgroup_driver, configuration};
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
-use crate::host::{runtimes, together};
+use crate::host::{Host, failure, runtimes, together};
 use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
-use crate::node_test;
 use crate::os::holds;
 use crate::preflight::check_machines::has_swap;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
-use crate::verb::*;
+use crate::verb::Result;
+use crate::{document, node_test};
 
 pub(super) mod boot;
 mod bypass;

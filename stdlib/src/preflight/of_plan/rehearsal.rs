@@ -3,16 +3,20 @@
 
 use std::path::Path;
 
+use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::plan::effects::{Answer, Change};
 use engine::plan::{Plan, Step, StepId};
+use runtime::action::Context;
+use runtime::failed_read::OrLog;
 use runtime::local_files::effects;
 use runtime::session::Session;
 
+use crate::host::Host;
 use crate::kubeadm::upgrade;
 use crate::node_test;
 use crate::packages::Packages;
-use crate::verb::*;
+use crate::verb::Result;
 
 /// How many nodes with the same step are asked. The first ones may have been prepared by hand.
 const MOST_NODES: usize = 8;

@@ -1,16 +1,18 @@
 //! Whether the kubelet of a node can start again. It reads its settings only at its start, so a node
 //! can work for months with settings that no longer work.
 
+use dsl::value::Version;
+use engine::inventory::{Inventory, Node};
 use runtime::yaml::{self, Dialect};
 
 use super::swap;
+use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::configuration;
 use crate::finding::{BROKEN_CONFIGURATION, KUBELET_TOO_NEW, NOT_ENABLED, SWAP};
 use crate::host::facts::{self, Facts, NamedCommand, Query};
-use crate::host::{rancher, systemd};
+use crate::host::{failure, rancher, systemd};
 use crate::preflight::check_machines::{SWAPS, has_swap};
-use crate::verb::*;
 
 const KUBELET_START: NamedCommand = ("kubelet start", "systemctl show kubelet -p LoadState,ExecStartPre");
 const INSTALLED: NamedCommand = ("installed kubelet", "kubelet --version");

@@ -1,12 +1,15 @@
 //! Finds swap that is off now, and that the next boot turns on again: systemd.swap(5), systemd-fstab-generator(8).
 
+use runtime::action::Context;
+
 use super::boot::{self, FSTAB};
 use super::start;
+use crate::checks::Findings;
 use crate::components::settings::Kubelet;
 use crate::finding::SWAP;
 use crate::host::facts::{self, Facts, NamedCommand, Query};
-use crate::host::systemd;
-use crate::verb::*;
+use crate::host::{failure, systemd};
+use crate::verb::Result;
 
 /// The target through which systemd turns on all swap.
 const TARGET: NamedCommand = ("swap.target", "systemctl show swap.target -p LoadState,Wants,Requires");

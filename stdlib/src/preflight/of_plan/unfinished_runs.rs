@@ -5,15 +5,19 @@ use dsl::printed::printable;
 use dsl::program::Kind;
 use engine::check::UnfinishedChange;
 use engine::component::versioned;
+use engine::inventory::Node;
 use engine::plan::{Plan, Step, StepId, Trigger, Work, service};
 use indexmap::IndexMap;
-use runtime::action::{PendingChanges, lost_undos, parse_record};
+use runtime::action::{Context, PendingChanges, lost_undos, parse_record};
+use runtime::failed_read::retried;
 
 use super::Found;
+use crate::api;
+use crate::checks::nameless;
 use crate::commands::pending_changes::{self, Records};
 use crate::finding::LEFTOVER;
-use crate::host::together;
-use crate::verb::*;
+use crate::host::{Host, together};
+use crate::verb::{Result, first_of};
 
 /// Checks the nodes that have steps of the user.
 pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Found> {
