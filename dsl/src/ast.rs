@@ -444,7 +444,7 @@ pub(crate) struct TestLines {
     /// `fault F40@w2, F26@w1`
     pub faults: Vec<Span>,
     /// `answer "cat /etc/app/version" on w1 with "2.3.0" after=10m`
-    pub answers: Vec<Answer>,
+    pub answers: Vec<TestAnswer>,
     /// `approve "go on?"`
     pub approved: Vec<Expr>,
     /// `join w6 after=10m`, `leave w2 after=10m`
@@ -479,7 +479,7 @@ pub(crate) struct NodeEvent {
 
 /// The output of a command in a test.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestAnswer {
     /// The command line.
     pub line: Expr,
     /// The node after `on`.

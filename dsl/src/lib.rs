@@ -34,7 +34,7 @@ pub mod window;
 pub mod written;
 
 pub use apply_fixes::apply_fixes;
-pub use check::{Checked, CheckedModule, check, check_any, check_module};
+pub use check::{CheckedModule, CheckedProgram, check, check_any, check_module};
 pub use format::{SyntaxErrors, format};
 pub use lint::unattended;
 pub use similar_names::nearest;

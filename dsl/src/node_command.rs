@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::eval::Facts;
+use crate::eval::ClusterFacts;
 use crate::similar_names::nearest;
 use crate::vocabulary::{fact, fact_names};
 
@@ -12,7 +12,7 @@ const BEFORE_ASSIGNMENT: [&str; 11] =
     ["do", "then", "else", "export", "local", "readonly", "env", "sh", "bash", "-c", "'"];
 
 /// Returns the command line for a node. An error continues a sentence that begins with the name of the command.
-pub fn for_node(line: &str, node: &str, facts: &dyn Facts) -> Result<String, String> {
+pub fn for_node(line: &str, node: &str, facts: &dyn ClusterFacts) -> Result<String, String> {
     let line = line.trim_end();
     if declares(line, "node") {
         return with_last_word(line, node);
@@ -43,7 +43,7 @@ fn refuse_other_spellings(line: &str) -> Result<(), String> {
 }
 
 /// Returns the value of `$node`, `${node}` or `${node.FACT}`.
-fn value(written: &str, node: &str, facts: &dyn Facts) -> Result<String, String> {
+fn value(written: &str, node: &str, facts: &dyn ClusterFacts) -> Result<String, String> {
     let value = match written.trim_matches(['$', '{', '}']).split_once('.') {
         None if matches!(written, "$node" | "${node}") => node.to_string(),
         Some(("node", name)) if fact(name).is_some() => match facts.fact(node, name) {

@@ -144,13 +144,13 @@ fn operand(expr: &Expr) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::eval::Facts;
+    use crate::eval::ClusterFacts;
     use crate::program::Set;
     use crate::span::{FileId, Span};
     use crate::value::Type;
 
     struct NoFacts;
-    impl Facts for NoFacts {
+    impl ClusterFacts for NoFacts {
         fn set(&self, _: Set) -> Vec<String> {
             Vec::new()
         }

@@ -35,13 +35,13 @@ pub struct Test {
     /// The faults to inject, as in `--fault`.
     pub faults: Vec<(String, Span)>,
     /// The output of commands on the simulated nodes.
-    pub answers: Vec<Answer>,
+    pub answers: Vec<TestAnswer>,
     /// The questions that are answered with yes.
     pub approved: Vec<String>,
     /// The nodes that join the cluster during the run.
-    pub joins: Vec<Join>,
+    pub joins: Vec<TestJoin>,
     /// The nodes that leave the cluster during the run.
-    pub leaves: Vec<Leave>,
+    pub leaves: Vec<TestLeave>,
     /// The parameters and their values, as in `--set`.
     pub set: Vec<(String, String)>,
     /// The expectations in source order.
@@ -51,7 +51,7 @@ pub struct Test {
 /// The output of a command on the simulated nodes. All times are virtual, in milliseconds since the start of the
 /// simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct TestAnswer {
     /// The command line, or the HTTP request of a script.
     pub line: String,
     /// The node, or `local`. If `None`, the answer is the same everywhere.
@@ -71,7 +71,7 @@ pub fn is_http_request(line: &str) -> bool {
 
 /// A node that joins the cluster during the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Join {
+pub struct TestJoin {
     /// The name of the node.
     pub node: String,
     /// The position of the name in the source.
@@ -86,7 +86,7 @@ pub struct Join {
 
 /// A node that leaves the cluster during the run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leave {
+pub struct TestLeave {
     /// The name of the node.
     pub node: String,
     /// The position of the name in the source.
@@ -99,7 +99,7 @@ pub struct Leave {
 #[derive(Clone, Debug)]
 pub struct Expectation {
     /// The condition to check.
-    pub condition: Condition,
+    pub condition: ExpectedCondition,
     /// The position in the source.
     pub span: Span,
     /// The expectation as written, on one line.
@@ -108,7 +108,7 @@ pub struct Expectation {
 
 /// The condition of an expectation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Condition {
+pub enum ExpectedCondition {
     /// The plan is equal to this text. The span covers the text with its quotes.
     Plan(String, Span),
     /// This number of steps made changes.

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use serde::{Deserialize, Serialize};
 
 use crate::event::Event;
-use crate::node_test::Facts;
+use crate::node_test::NodeFacts;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, Undo, service};
 use crate::problem::Finding;
 
@@ -17,23 +17,23 @@ pub const WORKLOAD: &str = "workload";
 /// The baseline or a passed checkpoint, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Checked {
+pub struct CheckpointRecord {
     /// The facts before the run's first change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub baseline: Option<Facts>,
+    pub baseline: Option<NodeFacts>,
     /// Whether the baseline includes facts that an earlier run has lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
     /// The facts that replace those of the baseline, after a completed rollout.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub updated: Facts,
+    pub updated: NodeFacts,
 }
 
 /// The checkpoint state of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notes {
+pub struct CheckpointNotes {
     /// The facts that must still hold.
-    pub baseline: Option<Facts>,
+    pub baseline: Option<NodeFacts>,
     /// Whether no checkpoint has passed since an earlier run found a regression.
     pub inherited: bool,
     /// Whether the first change has begun.
@@ -62,14 +62,14 @@ pub struct Notes {
     soaks: BTreeMap<StepId, bool>,
 }
 
-impl Notes {
+impl CheckpointNotes {
     /// Adds an event of the run.
     pub(crate) fn add(&mut self, plan: &Plan, event: &Event) {
         self.follow_service(plan, event);
         match event {
             Event::ClusterChecked(checked) => self.checked(checked),
             Event::WorkFound { step, .. } if is_change(plan.step(*step)) => self.changed(plan, *step),
-            Event::WorkFound { step, .. } if plan.step(*step).kind == Kind::Soak => {
+            Event::WorkFound { step, .. } if plan.step(*step).kind == VerbKind::Soak => {
                 self.soaks.entry(*step).or_default();
             }
             Event::StepFailed { step, failure, .. } => {
@@ -103,7 +103,7 @@ impl Notes {
             Event::ApprovalGiven { gate, .. } if self.has_begun && !is_in_lane(plan, *gate) => {
                 self.is_stale = true
             }
-            Event::NodeLeftOut { node, .. } => {
+            Event::NodeExcluded { node, .. } => {
                 for lanes in self.canaries.values_mut() {
                     lanes.retain(|lane| plan.node_of(*lane) != Some(node.as_str()));
                 }
@@ -118,7 +118,7 @@ impl Notes {
         self.soaks.get(&step) == Some(&true)
     }
 
-    fn checked(&mut self, checked: &Checked) {
+    fn checked(&mut self, checked: &CheckpointRecord) {
         self.inherited = checked.inherited;
         self.unchecked.clear();
         self.regressed.clear();
@@ -175,12 +175,12 @@ impl Notes {
         let back = match event {
             Event::WorkFound { step, .. } => {
                 self.out_of_service.extend(taken_out(plan.step(*step)).map(str::to_string));
-                // A wait for applications ends with a checkpoint, so its node must already count as back.
+                // A wait for workloads ends with a checkpoint, so its node must already count as back.
                 brought_back(plan.step(*step))
             }
             Event::StepDone { step, .. } | Event::StepSkipped { step, .. } => brought_back(plan.step(*step)),
             Event::UndoDone { step } => taken_out(plan.step(*step)),
-            Event::NodeLeftOut { node, .. } => Some(node.as_str()),
+            Event::NodeExcluded { node, .. } => Some(node.as_str()),
             _ => None,
         };
         if let Some(node) = back {
@@ -198,7 +198,7 @@ pub(crate) fn is_change(step: &Step) -> bool {
 /// Returns whether a step applies a manifest or a chart, or edits an API object, outside of any node's turn.
 pub fn is_addon(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    step.kind == Kind::Object && step.undo == Undo::Itself && node_in_turn(plan, id).is_none()
+    step.kind == VerbKind::Object && step.undo == Undo::Itself && node_in_turn(plan, id).is_none()
 }
 
 /// Returns the step after an add-on, if it waits for the same file or release.
@@ -221,7 +221,7 @@ fn taken_out(step: &Step) -> Option<&str> {
 }
 
 fn brought_back(step: &Step) -> Option<&str> {
-    // The pods of a deleted node can need its replacement, which comes before the wait for applications.
+    // The pods of a deleted node can need its replacement, which comes before the wait for workloads.
     if service::deleted(step).is_some() {
         return None;
     }

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use dsl::law::Law;
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
-use crate::checkpoint::{Notes, is_change, node_in_turn};
+use crate::checkpoint::{CheckpointNotes, is_change, node_in_turn};
 use crate::inventory::Inventory;
 use crate::law::is_server;
 use crate::plan::{Plan, ScopeId, StepId, service};
@@ -25,9 +25,9 @@ pub struct Schedule {
 impl Schedule {
     /// Returns `None` if the run of a plan has no checkpoints.
     pub fn of(plan: &Plan, inventory: &Inventory) -> Option<Schedule> {
-        let is_on = plan.applications.as_ref().is_some_and(|settings| settings.checkpoints);
+        let is_on = plan.workloads.as_ref().is_some_and(|settings| settings.checkpoints);
         // A restore replaces all objects on purpose.
-        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
+        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
         if !is_on || restores || inventory.cluster.is_empty() {
             return None;
         }
@@ -72,12 +72,12 @@ impl Schedule {
     }
 
     /// Returns whether the run must take its baseline before a step.
-    pub fn needs_baseline(&self, plan: &Plan, notes: &Notes, id: StepId) -> bool {
+    pub fn needs_baseline(&self, plan: &Plan, notes: &CheckpointNotes, id: StepId) -> bool {
         !notes.has_begun && !notes.is_fresh && plan.step(id).changes() && is_change(plan.step(id))
     }
 
     /// Returns whether a checkpoint must pass before a step begins.
-    pub fn is_due_before(&self, plan: &Plan, notes: &Notes, id: StepId) -> bool {
+    pub fn is_due_before(&self, plan: &Plan, notes: &CheckpointNotes, id: StepId) -> bool {
         if !can_compare(notes) {
             return false;
         }
@@ -104,7 +104,7 @@ impl Schedule {
     }
 
     /// Returns whether a checkpoint must pass before a step ends.
-    pub fn is_due_after(&self, plan: &Plan, notes: &Notes, id: StepId) -> bool {
+    pub fn is_due_after(&self, plan: &Plan, notes: &CheckpointNotes, id: StepId) -> bool {
         if !self.waits.contains(&id) || !can_compare(notes) {
             return false;
         }
@@ -115,17 +115,17 @@ impl Schedule {
     }
 
     /// Returns whether a checkpoint must pass after all steps have ended.
-    pub fn is_due_at_end(&self, notes: &Notes) -> bool {
+    pub fn is_due_at_end(&self, notes: &CheckpointNotes) -> bool {
         can_compare(notes) && !notes.unchecked.is_empty()
     }
 
     /// Returns the last unchecked change that can break the whole cluster.
-    pub fn last_cluster_wide(&self, notes: &Notes) -> Option<StepId> {
+    pub fn last_cluster_wide(&self, notes: &CheckpointNotes) -> Option<StepId> {
         self.cluster_wide.iter().rev().copied().find(|id| notes.unchecked.contains(id))
     }
 
     /// Returns whether a wait is the last one. If a run ends with an `each`, any of its last lanes can finish last.
-    fn ends_run(&self, plan: &Plan, notes: &Notes, id: StepId) -> bool {
+    fn ends_run(&self, plan: &Plan, notes: &CheckpointNotes, id: StepId) -> bool {
         let Some(last) = self.last_wait else { return false };
         let Some(each) = each_around(plan, last) else { return id == last };
         let lanes = plan.lanes(each).map_or(0, |lanes| lanes.lanes.len());
@@ -135,7 +135,7 @@ impl Schedule {
 }
 
 /// While a node is out of service, its pods may have nowhere to run.
-pub fn can_compare(notes: &Notes) -> bool {
+pub fn can_compare(notes: &CheckpointNotes) -> bool {
     notes.baseline.is_some() && notes.out_of_service.is_empty()
 }
 
@@ -147,20 +147,20 @@ fn is_cluster_wide(plan: &Plan, inventory: &Inventory, id: StepId) -> bool {
     }
     match node_in_turn(plan, id) {
         Some(node) => inventory.nodes.get(node).is_some_and(is_server),
-        None => step.kind == Kind::Object || service::upgraded_server(step).is_some(),
+        None => step.kind == VerbKind::Object || service::upgraded_server(step).is_some(),
     }
 }
 
 fn is_wait(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let reads_cluster = step.kind == Kind::Ordinary && step.node.is_none() && step.gives.is_none();
-    let waits = reads_cluster || matches!(step.kind, Kind::Wait | Kind::Recovery);
+    let reads_cluster = step.kind == VerbKind::Ordinary && step.node.is_none() && step.gives.is_none();
+    let waits = reads_cluster || matches!(step.kind, VerbKind::Wait | VerbKind::Recovery);
     waits && step.effect == Effect::Reads && !step.preflight
 }
 
 /// A soak in each lane would make the cost grow with workloads times nodes.
 fn is_soak(plan: &Plan, id: StepId) -> bool {
-    plan.step(id).kind == Kind::Soak && each_around(plan, id).is_none()
+    plan.step(id).kind == VerbKind::Soak && each_around(plan, id).is_none()
 }
 
 fn each_around(plan: &Plan, id: StepId) -> Option<ScopeId> {

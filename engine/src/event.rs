@@ -6,22 +6,22 @@
 //!
 //! End the comment of a new event with a JSON example, and add the event to `events()` in
 //! `runtime/src/journal/tests.rs`. Then check the lists that the compiler does not: `put_field` in
-//! `src/report/json_events.rs`, `Decision::of` (a user's decision), the decisions in `harm.rs` (it can occur
+//! `src/report/json_events.rs`, `Decision::of` (a user's decision), the decisions in `downtime.rs` (it can occur
 //! while no process runs), `is_important` (`--quiet` shows it), and `only_informs` (a crash may lose it).
 
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::applications::Noted;
-use crate::checkpoint::Checked;
-use crate::harm::Measured;
+use crate::checkpoint::CheckpointRecord;
+use crate::default_fields::omits;
+use crate::downtime::Measured;
 use crate::keys::known_hook;
 use crate::node_test::Tested;
-use crate::omitted::omits;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, Reason};
-use crate::sent::Sent;
+use crate::problem::{Accepted, Failure, WaitReason};
+use crate::sent_commands::Sent;
 use crate::stop::{StopAction, StopCause};
+use crate::workloads::Noted;
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
 ///
@@ -141,7 +141,7 @@ pub enum Event {
         attempt: u32,
         /// The reason. `causes` lists its chain of causes, if any.
         #[serde(flatten)]
-        reason: Reason,
+        reason: WaitReason,
     },
     /// An attempt or undo attempt has used half of its timeout. Emitted once per attempt.
     /// `{"type":"step_slow","step":"workers/w1/drain","attempt":1,"until":690000}`
@@ -257,7 +257,8 @@ pub enum Event {
     },
     /// A user excluded a node from the rest of the run. Its steps are skipped, and checks ignore it.
     /// `{"type":"node_left_out","node":"w3","by":"ann@laptop","why":"its disk is broken"}`
-    NodeLeftOut {
+    #[serde(rename = "node_left_out")]
+    NodeExcluded {
         /// The excluded node.
         node: String,
         /// The user who decided.
@@ -360,7 +361,8 @@ pub enum Event {
     /// `changed` says when the node was changed. `lost_jobs` names the evicted Jobs.
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
-    ApplicationsNoted(Box<Noted>),
+    #[serde(rename = "applications_noted")]
+    WorkloadsNoted(Box<Noted>),
     /// A node test ran. Before the node's first change, `before` contains its baseline. After the node passes `try node`,
     /// `differences` lists changes not seen on an earlier node, and `untested` lists what kup could not test.
     /// `accepted` lists the node's accepted regressions, if any.
@@ -371,11 +373,11 @@ pub enum Event {
     /// The run recorded its cluster `baseline`, or passed a checkpoint. `inherited` is true if the baseline includes regressions
     /// from an earlier run. `updated` lists the workloads that completed a rollout.
     /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
-    ClusterChecked(Box<Checked>),
+    ClusterChecked(Box<CheckpointRecord>),
     /// Progress after the canaries. `phase` is `moving` (kup will evict `pods`), `started`, `waiting`, `passed` or `failed`
     /// (with a `failure`). `message` describes it.
     /// `{"type":"canary_soak","scope":"workers/each","phase":"started","message":"soaking for 30m"}`
-    CanarySoak(Box<crate::soak::Report>),
+    CanarySoak(Box<crate::soak::SoakReport>),
     /// kup sent a `command` that may change a host, or an API write. `RUN` is a placeholder for the run ID. `port` is
     /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` (no response), or
     /// `started` if the command continues in a systemd `unit`. `code` is the exit code or HTTP status.

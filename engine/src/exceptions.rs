@@ -19,7 +19,8 @@ const NAMED: usize = 3;
 #[serde(rename_all = "snake_case")]
 pub enum Exception {
     /// A user has left it out, before the start or later.
-    LeftOut,
+    #[serde(rename = "left_out")]
+    Excluded,
     /// It has left the cluster during the run.
     Lost,
 }
@@ -31,8 +32,8 @@ pub struct Exceptions(IndexMap<String, Exception>);
 impl Exceptions {
     /// Applies an event.
     pub fn add(&mut self, plan: &Plan, event: &Event) {
-        if let Event::NodeLeftOut { node, .. } = event {
-            self.0.entry(node.clone()).or_insert(Exception::LeftOut);
+        if let Event::NodeExcluded { node, .. } = event {
+            self.0.entry(node.clone()).or_insert(Exception::Excluded);
         } else if let Event::StepWaived { step, by, why, gone } = event
             && by == KUP
             // In the journal of an older version, the reason begins with the node.
@@ -48,7 +49,7 @@ impl Exceptions {
     /// Adds the nodes that were left out before the start, which have no event. With `--only`, the other nodes are not a
     /// part of the job.
     pub fn with_start(&self, inventory: &Inventory) -> Exceptions {
-        let before = inventory.excluded.iter().map(|node| (node.clone(), Exception::LeftOut));
+        let before = inventory.excluded.iter().map(|node| (node.clone(), Exception::Excluded));
         Exceptions(before.chain(self.0.clone()).filter(|(node, _)| inventory.is_chosen(node)).collect())
     }
 

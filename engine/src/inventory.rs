@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::eval::{Facts, HIDDEN_SERVER};
+use dsl::eval::{ClusterFacts, HIDDEN_SERVER};
 use dsl::program::Set;
 use dsl::value::{Secret, Value, Version};
 use indexmap::IndexMap;
@@ -113,7 +113,7 @@ pub struct Node {
     pub etcd_service: bool,
     /// The programs of Kubernetes that are plain files, by their names. Empty if they come from packages.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub programs: BTreeMap<String, Program>,
+    pub programs: BTreeMap<String, InstalledBinary>,
     /// The tool that has set up the node and keeps its own record of the version, such as `Kubespray`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<String>,
@@ -127,7 +127,7 @@ pub struct Node {
 
 /// A program of Kubernetes that is a plain file on its host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Program {
+pub struct InstalledBinary {
     /// The path of the file.
     pub path: String,
     /// The systemd unit that starts it; `None` for a tool such as kubeadm.
@@ -320,7 +320,7 @@ fn read_nodes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<IndexMap<Str
     Ok(nodes.into_iter().map(|node| (node.name.clone(), node)).collect())
 }
 
-impl Facts for Inventory {
+impl ClusterFacts for Inventory {
     fn set(&self, set: Set) -> Vec<String> {
         let of = |wanted: fn(&Node) -> bool| {
             self.nodes.values().filter(|n| wanted(n)).map(|n| n.name.clone()).collect()

@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::omitted::IS_JOURNAL;
+use crate::default_fields::IS_JOURNAL;
 use crate::plan::{Plan, ScopeId, StepId};
 
 thread_local! {

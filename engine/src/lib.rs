@@ -2,29 +2,28 @@
 //! program and an [`inventory::Inventory`]. The [`scheduler`] turns the plan into [`event::Event`]s and
 //! operations, which the crate `runtime` performs.
 
-pub mod applications;
 pub mod check;
 pub mod checkpoint;
 pub mod checkpoint_schedule;
 pub mod claim;
 pub mod component;
+mod default_fields;
+pub mod downtime;
 pub mod event;
 pub mod exceptions;
-pub mod harm;
 pub mod hash;
 pub mod inventory;
 pub mod keys;
 pub mod law;
 mod local_path;
 pub mod node_test;
-mod omitted;
 pub mod params;
 pub mod plan;
 pub mod problem;
 pub mod retry;
 pub mod scheduler;
 pub mod selection;
-pub mod sent;
+pub mod sent_commands;
 pub mod shell;
 mod shell_template;
 pub mod soak;
@@ -32,5 +31,6 @@ pub mod stop;
 pub mod text;
 pub mod upgrade_path;
 pub mod workload_history;
+pub mod workloads;
 
 pub use local_path::local_path;

@@ -3,18 +3,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::claim::Name;
+use crate::default_fields::omits;
 use crate::event::Event;
-use crate::omitted::omits;
 use crate::plan::{Plan, StepId, Work, service};
 
 /// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is
 /// missing. The standard library knows their meaning.
-pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
+pub type NodeFacts = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The group with the result of each test. A test that could not run is missing.
 pub const TEST: &str = "test";
@@ -29,7 +29,7 @@ pub struct Tested {
     pub node: String,
     /// Its facts, if this is the test before its first change, or adds to that test.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub before: Option<Facts>,
+    pub before: Option<NodeFacts>,
     /// The differences after the change, except those that an earlier node has shown.
     #[serde(skip_serializing_if = "omits")]
     pub differences: Vec<String>,
@@ -43,9 +43,9 @@ pub struct Tested {
 
 /// A node before its first change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Before {
+pub struct NodeBaseline {
     /// Its facts.
-    pub facts: Facts,
+    pub facts: NodeFacts,
     /// Whether a person has had the time to edit its settings: the run has stopped between the change and the test.
     pub may_be_edited: bool,
     /// Whether a change of the node has begun since.
@@ -56,16 +56,16 @@ pub struct Before {
 
 /// All notes of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notes {
+pub struct NodeTestNotes {
     /// The nodes from their first test until they pass the second one.
-    pub before: BTreeMap<String, Before>,
+    pub before: BTreeMap<String, NodeBaseline>,
     /// The same for the whole cluster.
-    pub cluster: crate::checkpoint::Notes,
+    pub cluster: crate::checkpoint::CheckpointNotes,
     /// The nodes that have passed their second test.
     pub passed: BTreeSet<String>,
     /// The differences that the run has shown.
     pub shown: BTreeSet<String>,
-    /// The nodes that are back in service although they failed their test, because applications were down.
+    /// The nodes that are back in service although they failed their test, because workloads were down.
     pub returned: BTreeSet<String>,
     /// The nodes that were excluded after a failed test, until the run starts more work. A later uncordon means a repair.
     pub to_cordon: BTreeSet<String>,
@@ -73,21 +73,21 @@ pub struct Notes {
     pub(crate) pods_work: BTreeSet<String>,
     /// The last test that has started on each node, until the node passes.
     last_tests: BTreeMap<String, StepId>,
-    left_out: BTreeSet<String>,
+    excluded: BTreeSet<String>,
     /// The baselines of the nodes that have passed, for the test after the undo of the user's changes.
-    for_rollback: BTreeMap<String, Facts>,
+    for_rollback: BTreeMap<String, NodeFacts>,
     /// The nodes that have this baseline again, until they are uncordoned.
     restored: BTreeSet<String>,
     /// The baselines for the test at the end of a canary soak.
-    pub for_soak: BTreeMap<String, Before>,
+    pub for_soak: BTreeMap<String, NodeBaseline>,
     /// The user's steps in `when` blocks that the run has skipped. They have asked for no change.
     pub untaken: BTreeSet<StepId>,
 }
 
-impl Notes {
+impl NodeTestNotes {
     /// Returns whether a node is between its two tests, or was left out.
     pub fn is_changing(&self, node: &str) -> bool {
-        self.before.contains_key(node) || self.left_out.contains(node)
+        self.before.contains_key(node) || self.excluded.contains(node)
     }
 
     /// Returns whether the last test of a node guards its uncordon. Other tests, as in `std/validate`, only read.
@@ -125,7 +125,7 @@ impl Notes {
                     && let Some(facts) = self.for_rollback.get(node)
                     && !self.before.contains_key(node)
                 {
-                    let before = Before {
+                    let before = NodeBaseline {
                         facts: facts.clone(),
                         may_be_edited: true,
                         has_begun: true,
@@ -145,7 +145,7 @@ impl Notes {
             // A rollback can still return a node that was left out, and tests it first.
             Event::StepSkipped { step, .. } => {
                 if let Some(node) =
-                    plan.step(*step).tested_node().filter(|node| !self.left_out.contains(*node))
+                    plan.step(*step).tested_node().filter(|node| !self.excluded.contains(*node))
                 {
                     self.before.remove(node);
                 }
@@ -158,7 +158,7 @@ impl Notes {
                     before.has_failed = true;
                 }
             }
-            Event::NodeLeftOut { node, .. } => drop(self.left_out.insert(node.clone())),
+            Event::NodeExcluded { node, .. } => drop(self.excluded.insert(node.clone())),
             // The wait can take days, so a node that is still unchanged is tested again afterwards.
             Event::WindowAwaited { .. } => self.before.retain(|_, before| before.has_begun),
             Event::RunResumed { .. } => {
@@ -212,7 +212,7 @@ impl Notes {
                 self.pods_work.remove(&tested.node);
                 self.last_tests.remove(&tested.node);
             }
-            Event::NodeLeftOut { node, .. } => {
+            Event::NodeExcluded { node, .. } => {
                 let has_failed = self.before.get(node).is_some_and(|before| before.has_failed);
                 if has_failed && !self.returned.contains(node) && self.guards_uncordon(plan, node) {
                     self.to_cordon.insert(node.clone());
@@ -229,7 +229,7 @@ impl Notes {
             if let Some(before) = self.before.get(node).filter(|before| !before.facts.is_empty())
                 && plan.around(step.scope).filter_map(|scope| plan.lanes(scope)).any(|lanes| lanes.soak > 0)
             {
-                self.for_soak.insert(node.to_string(), Before { has_failed: false, ..before.clone() });
+                self.for_soak.insert(node.to_string(), NodeBaseline { has_failed: false, ..before.clone() });
             }
             if let Some(before) = self.before.remove(node)
                 && plan.steps_beside(id).any(|other| plan.needs_replay(other))
@@ -248,12 +248,12 @@ impl Notes {
 impl crate::plan::Step {
     /// Returns the node that the step tests.
     pub fn tested_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == Kind::NodeTest)
+        self.node.as_deref().filter(|_| self.kind == VerbKind::NodeTest)
     }
 
     /// Returns whether the step is a test that `turn_off` leaves out.
     pub fn is_turned_off(&self) -> bool {
-        self.kind == Kind::NodeTest && self.arg(Role::Tests) == Some(&Value::Bool(false))
+        self.kind == VerbKind::NodeTest && self.arg(ArgumentRole::Tests) == Some(&Value::Bool(false))
     }
 
     /// Returns the node that the step changes, unless it only downloads, or returns the node to service.

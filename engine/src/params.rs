@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use dsl::eval::{Data, Env, Facts, eval, parse_value, read_data};
+use dsl::eval::{ClusterFacts, Data, Env, eval, parse_value, read_data};
 use dsl::nearest;
 use dsl::program::{Expr, Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
@@ -160,7 +160,7 @@ pub struct ParamError {
 pub fn resolve(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
-    facts: &dyn Facts,
+    facts: &dyn ClusterFacts,
 ) -> Result<Vec<Value>, Vec<ParamError>> {
     let is_unknown = |name: &str| !program.params.iter().any(|param| param.name == name);
     let unknown = given.iter().filter(|(name, _)| is_unknown(name));
@@ -207,7 +207,7 @@ pub fn validate(program: &Program, param: &Param, given: &GivenValue) -> Result<
 }
 
 /// Reads the value that a user has given for a parameter.
-fn given_value(param: &Param, given: &GivenValue, facts: &dyn Facts) -> Result<Value, ParamError> {
+fn given_value(param: &Param, given: &GivenValue, facts: &dyn ClusterFacts) -> Result<Value, ParamError> {
     existing(typed_value(param, given)?, facts).map_err(|why| invalid(param, given, &why))
 }
 
@@ -228,7 +228,7 @@ fn default_value(
     param: &Param,
     default: &Expr,
     params: &[Value],
-    facts: &dyn Facts,
+    facts: &dyn ClusterFacts,
 ) -> Result<Value, ParamError> {
     let env = Env { params, locals: &[], later: &[], here: None, it: None, facts };
     let known = refuse_missing_facts(default, &param.ty, &env);
@@ -345,7 +345,7 @@ fn set(param: &Param) -> String {
 }
 
 /// Rejects the names of nodes that do not exist in the cluster. A set has each node only once.
-fn existing(mut value: Value, facts: &dyn Facts) -> Result<Value, String> {
+fn existing(mut value: Value, facts: &dyn ClusterFacts) -> Result<Value, String> {
     if let Value::Nodes(names) = &mut value {
         let mut seen = HashSet::new();
         names.retain(|name| seen.insert(name.clone()));

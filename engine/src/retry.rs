@@ -4,7 +4,7 @@
 use dsl::program::Retry;
 
 use crate::plan::StepId;
-use crate::problem::{Class, Failure, culprit::ABSENCE};
+use crate::problem::{Class, Failure, root_cause::ABSENCE};
 
 /// The failed attempts of a step, or of its undo, since the retries were last counted from the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

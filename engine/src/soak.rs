@@ -11,11 +11,11 @@ use crate::problem::Failure;
 
 /// The progress of a soak, as the journal has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct SoakReport {
     /// The `each`.
     pub scope: ScopeId,
     /// What has happened.
-    pub phase: Phase,
+    pub phase: SoakPhase,
     /// The same for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
@@ -30,10 +30,10 @@ pub struct Report {
     pub failure: Option<Failure>,
 }
 
-/// The kind of a [`Report`].
+/// The kind of a [`SoakReport`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Phase {
+pub enum SoakPhase {
     /// kup has chosen the pods to move. Until the soak starts, nodes can have the taint that steers them.
     Moving,
     /// The soak time begins.
@@ -61,22 +61,22 @@ pub struct ChosenPod {
 
 /// A part of a soak for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Task {
+pub struct SoakTask {
     /// The `each`.
     pub each: ScopeId,
     /// The last step of its canaries. The commands and warnings of the soak are recorded with it.
     pub step: StepId,
     /// The nodes that the canaries have changed.
     pub nodes: Vec<String>,
-    /// The pods that [`Part::Choose`] has chosen.
+    /// The pods that [`SoakPart::Choose`] has chosen.
     pub pods: Vec<ChosenPod>,
     /// The work.
-    pub part: Part,
+    pub part: SoakPart,
 }
 
 /// The parts of a soak, in their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum SoakPart {
     /// Choose the pods to move, among the workloads that the canaries have lost.
     Choose(BTreeSet<String>),
     /// Move them, and say what runs on the canaries.
@@ -90,23 +90,23 @@ pub enum Part {
     },
 }
 
-impl Task {
+impl SoakTask {
     /// Returns a report about this soak.
-    pub fn report(&self, phase: Phase, message: String) -> Report {
-        Report { scope: self.each, phase, message, pods: Vec::new(), step: None, failure: None }
+    pub fn report(&self, phase: SoakPhase, message: String) -> SoakReport {
+        SoakReport { scope: self.each, phase, message, pods: Vec::new(), step: None, failure: None }
     }
 
     /// Returns the report that pauses the run.
-    pub fn failed(&self, step: StepId, failure: Failure) -> Report {
+    pub fn failed(&self, step: StepId, failure: Failure) -> SoakReport {
         let message = format!("the canary soak failed: {}", failure.message);
         let failure = Failure { pauses: true, ..failure };
-        Report { step: Some(step), failure: Some(failure), ..self.report(Phase::Failed, message) }
+        SoakReport { step: Some(step), failure: Some(failure), ..self.report(SoakPhase::Failed, message) }
     }
 }
 
 /// The state of one soak.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Soak {
+pub(crate) struct SoakState {
     /// The lanes that have counted as canaries.
     pub(crate) canaries: Vec<ScopeId>,
     /// `None` until the choice is made.
@@ -115,23 +115,23 @@ pub(crate) struct Soak {
     pub(crate) has_passed: bool,
 }
 
-impl Soak {
+impl SoakState {
     fn begin_again(&mut self) {
-        *self = Soak { canaries: std::mem::take(&mut self.canaries), ..Soak::default() };
+        *self = SoakState { canaries: std::mem::take(&mut self.canaries), ..SoakState::default() };
     }
 }
 
 /// The soaks of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notes {
-    pub(crate) by_each: BTreeMap<ScopeId, Soak>,
+pub struct SoakNotes {
+    pub(crate) by_each: BTreeMap<ScopeId, SoakState>,
     /// The workloads that the drain of each possible canary has evicted.
     pub(crate) evicted: BTreeMap<String, BTreeSet<String>>,
     /// The last report since the run was started or resumed.
-    pub last: Option<Report>,
+    pub last: Option<SoakReport>,
 }
 
-impl Notes {
+impl SoakNotes {
     /// Returns whether nodes can have the taint that steers pods to a canary.
     pub fn may_steer(&self) -> bool {
         self.by_each.values().any(|soak| !soak.has_started && soak.pods.iter().flatten().next().is_some())
@@ -141,7 +141,7 @@ impl Notes {
     pub(crate) fn add(&mut self, event: &Event) {
         match event {
             Event::CanarySoak(report) => self.reported(report),
-            Event::ApplicationsNoted(noted) => {
+            Event::WorkloadsNoted(noted) => {
                 if let Some(before) = &noted.before {
                     self.evicted.entry(noted.node.clone()).or_default().extend(before.takes.keys().cloned());
                 }
@@ -182,18 +182,18 @@ impl Notes {
         Some(each)
     }
 
-    fn reported(&mut self, report: &Report) {
+    fn reported(&mut self, report: &SoakReport) {
         let soak = self.by_each.entry(report.scope).or_default();
         match report.phase {
             // A user can set `canary_pods` during a pause, so the soak can begin again.
-            Phase::Moving => {
+            SoakPhase::Moving => {
                 soak.pods = Some(report.pods.clone());
                 soak.has_started = false;
                 soak.has_passed = false;
             }
-            Phase::Started => soak.has_started = true,
-            Phase::Passed => soak.has_passed = true,
-            Phase::Waiting | Phase::Failed => {}
+            SoakPhase::Started => soak.has_started = true,
+            SoakPhase::Passed => soak.has_passed = true,
+            SoakPhase::Waiting | SoakPhase::Failed => {}
         }
         self.last = Some(report.clone());
     }
@@ -202,6 +202,6 @@ impl Notes {
 impl Plan {
     /// Returns whether the run moves pods back to its canaries.
     pub fn moves_canary_pods(&self) -> bool {
-        self.applications.as_ref().is_some_and(|settings| settings.canary_pods)
+        self.workloads.as_ref().is_some_and(|settings| settings.canary_pods)
     }
 }

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use serde::{Deserialize, Serialize};
 
-use crate::applications::returned_node;
 use crate::checkpoint::is_change;
 use crate::event::Event;
 use crate::plan::{Plan, StepId, service};
+use crate::workloads::returned_node;
 
 /// The incidents of one workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,20 +31,20 @@ pub struct History {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<String>,
     /// For how many seconds a pod of this revision has stayed Ready.
-    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    #[serde(skip_serializing_if = "crate::default_fields::omits")]
     pub proven: u64,
     /// Whether it has exited on an unchanged node while the run had taken the API or another workload down.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_client: bool,
     /// How many pods something else has evicted since the workload was last complete.
-    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    #[serde(skip_serializing_if = "crate::default_fields::omits")]
     pub evicted: u32,
     /// The other pods that have crashed after they were Ready.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub crashes: BTreeMap<String, Crashes>,
     /// Its latest trouble that is not a regression.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub unrelated: Option<Cause>,
+    pub unrelated: Option<UnrelatedCause>,
 }
 
 impl History {
@@ -89,7 +89,7 @@ pub struct Crashes {
     /// How often it has crashed in a row. Exits that may have another cause, such as an outage, do not count.
     pub count: u32,
     /// How often its kubelet has restarted it during the run.
-    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    #[serde(skip_serializing_if = "crate::default_fields::omits")]
     pub restarts: u32,
     /// Whether it has exited while the run had taken another workload down.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -98,10 +98,10 @@ pub struct Crashes {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub in_rollout: bool,
     /// When it first crashed, in seconds since the Unix epoch.
-    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    #[serde(skip_serializing_if = "crate::default_fields::omits")]
     pub since: i64,
     /// When it crashed before the last time.
-    #[serde(skip_serializing_if = "crate::omitted::omits")]
+    #[serde(skip_serializing_if = "crate::default_fields::omits")]
     pub previous: i64,
     /// When it last crashed.
     pub at: i64,
@@ -117,7 +117,7 @@ pub struct Crashes {
 /// Why a workload's trouble is not a regression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Cause {
+pub enum UnrelatedCause {
     /// It lacked these pods in the cluster baseline.
     AlreadyDegraded,
     /// It was crashing before the run.
@@ -136,30 +136,30 @@ pub enum Cause {
     Accepted,
 }
 
-impl Cause {
+impl UnrelatedCause {
     /// Returns whether the run has taken away something that the workload may need.
     pub(crate) fn is_outage(self) -> bool {
-        matches!(self, Cause::ApiOutage | Cause::WorkloadOutage)
+        matches!(self, UnrelatedCause::ApiOutage | UnrelatedCause::WorkloadOutage)
     }
 
     /// Describes the workload in a few words.
     pub fn text(self) -> &'static str {
         match self {
-            Cause::AlreadyDegraded => "already degraded before the run",
-            Cause::Flapping => "already crashing before the run",
-            Cause::Rollout => "a rollout that kup did not start",
-            Cause::Evicted => "evicted by something other than kup",
-            Cause::CannotStart => "missing image or configuration on an unchanged node",
-            Cause::ApiOutage => "restarted while the API was down",
-            Cause::WorkloadOutage => "restarted while kup was moving another workload",
-            Cause::Accepted => "its crashes were accepted",
+            UnrelatedCause::AlreadyDegraded => "already degraded before the run",
+            UnrelatedCause::Flapping => "already crashing before the run",
+            UnrelatedCause::Rollout => "a rollout that kup did not start",
+            UnrelatedCause::Evicted => "evicted by something other than kup",
+            UnrelatedCause::CannotStart => "missing image or configuration on an unchanged node",
+            UnrelatedCause::ApiOutage => "restarted while the API was down",
+            UnrelatedCause::WorkloadOutage => "restarted while kup was moving another workload",
+            UnrelatedCause::Accepted => "its crashes were accepted",
         }
     }
 }
 
 /// The changes that a run has made so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
+pub struct RunChanges {
     /// Whether the first change has begun.
     pub has_begun: bool,
     /// The nodes in the middle of a change, where restarts are expected.
@@ -184,7 +184,7 @@ pub struct Changes {
     pub is_undoing: bool,
 }
 
-impl Changes {
+impl RunChanges {
     /// Adds an event of the run.
     pub(crate) fn add(&mut self, plan: &Plan, event: &Event) {
         match event {
@@ -194,7 +194,7 @@ impl Changes {
             }
             Event::StepDone { step, .. } => self.finish(returned_node(plan, *step)),
             Event::ScopeClosed { scope } => self.finish(plan.node_of(*scope)),
-            Event::ApplicationsNoted(noted) => {
+            Event::WorkloadsNoted(noted) => {
                 self.drained.extend(noted.before.iter().flat_map(|note| note.takes.keys().cloned()));
                 self.times.extend(noted.changed.map(|time| (noted.node.clone(), time)));
             }
@@ -217,7 +217,7 @@ impl Changes {
         if step.is_custom() {
             self.custom_hosts.insert(step.node.clone());
         }
-        if matches!(step.kind, Kind::Recovery | Kind::Soak) {
+        if matches!(step.kind, VerbKind::Recovery | VerbKind::Soak) {
             self.finish(plan.subject(id));
         }
         if !is_change(step) {
@@ -227,7 +227,7 @@ impl Changes {
         self.has_begun = true;
         self.has_new_server |= service::upgraded_server(step).is_some();
         self.replaces_nodes |= step.upgraded_group().or(service::deleted(step)).is_some();
-        self.edits_objects |= step.kind == Kind::Object;
+        self.edits_objects |= step.kind == VerbKind::Object;
         if !step.prepares {
             self.changing.extend(step.changed_node().map(str::to_string));
         }

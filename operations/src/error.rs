@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use engine::problem::Failure;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::journal::{JournalError, RunDir, SecretsError};
 use runtime::lock::LockError;
 

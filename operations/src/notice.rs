@@ -109,7 +109,7 @@ pub enum Notice<'a> {
     /// A fleet has windows, but its playbook has no parameter for them.
     NoWindowParameter,
     /// A playbook runs without these extensions of its values file.
-    ExtensionsLeftOut(&'a [std::path::PathBuf]),
+    ExtensionsExcluded(&'a [std::path::PathBuf]),
     /// The patch that a fleet has chosen may lack fixes.
     PatchMayBeOld { why: &'a str },
     /// A fleet cannot read a file from its address `releases`.

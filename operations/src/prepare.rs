@@ -8,12 +8,12 @@ use crate::environment::{Environment, sudo};
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::params::Given;
-use crate::plan::planning::{Planned, Refusal};
+use crate::plan::planning::{PlanRefusal, Planned};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::cluster_name::ClusterName;
 use crate::review::review;
-use crate::{Context, Error, Result};
+use crate::{CommandContext, Error, Result};
 
 /// Opens the connection of a command. The choice of a version and the plan share it, so that kup logs in and prompts only once.
 pub struct Connector {
@@ -31,7 +31,7 @@ impl Connector {
     #[runtime::boxed(?Send)]
     pub async fn connect(
         &mut self,
-        cx: &Context,
+        cx: &CommandContext,
         environment: &Environment,
         args: &RunOptions,
     ) -> Result<Connection> {
@@ -52,7 +52,7 @@ impl Connector {
 /// A connection to a cluster and its nodes. Several plans can share it.
 pub struct Connection {
     /// The context for all that follows. Its options have `--ask-sudo-password` as soon as kup has had to ask.
-    pub context: Context,
+    pub context: CommandContext,
     pub(crate) ports: Ports,
     cluster: ClusterName,
     may_ask: bool,
@@ -82,7 +82,9 @@ impl Connection {
                 Err(refusal) => refusal,
             };
 
-            let Refusal::Sudo(closed) = &refusal else { return Err(request.error(&self.context, refusal)) };
+            let PlanRefusal::Sudo(closed) = &refusal else {
+                return Err(request.error(&self.context, refusal));
+            };
             if !self.prompt(&request.environment, closed).await? {
                 return Err(request.error(&self.context, refusal));
             }

@@ -9,7 +9,6 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use indexmap::IndexMap;
 
-use crate::applications::{Applications, NewApplications};
 use crate::download::Download;
 use crate::logs::{FindLogs, LogFile};
 use crate::node_tests::{NewNodeTests, NodeTests};
@@ -17,12 +16,13 @@ use crate::port::Ports;
 use crate::preview::Preview;
 use crate::session::Session;
 use crate::soak::Soaker;
+use crate::workloads::{NewWorkloads, Workloads};
 pub use engine::check::Check;
 use engine::check::UnfinishedChange;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use engine::plan::{Plan, Step, StepId};
-use engine::problem::{Failure, Note, Reason};
+use engine::problem::{Failure, Note, WaitReason};
 
 /// The arguments of a step by parameter.
 pub type Arguments = IndexMap<String, Value>;
@@ -75,7 +75,7 @@ pub trait Action: Send + Sync {
     }
 
     /// Returns what a finished undo still needs to take effect, such as a rollout. This is polled if a step is undone alone.
-    async fn poll_undo(&self, _cx: &Context, _before: &Value) -> Result<Option<Reason>, Failure> {
+    async fn poll_undo(&self, _cx: &Context, _before: &Value) -> Result<Option<WaitReason>, Failure> {
         Ok(None)
     }
 
@@ -116,7 +116,7 @@ pub enum Progress {
         /// The handle that identifies the work. It is written to the journal when it first appears.
         handle: Value,
         /// The reason for waiting, with its causes.
-        reason: Reason,
+        reason: WaitReason,
         /// How long to wait before the next poll. After `start`, kup waits only in a large cluster. See [`LONG_WAIT`].
         again: Duration,
     },
@@ -159,8 +159,8 @@ pub struct Context {
     pub repairs_node: bool,
     /// The names of the findings that a person has accepted, such as `data-loss@shop/cache`.
     pub accepted: Vec<String>,
-    /// The watch of the run's applications. A plan has none, and neither has the run of an older version.
-    pub applications: Option<Arc<dyn Applications>>,
+    /// The watch of the run's workloads. A plan has none, and neither has the run of an older version.
+    pub workloads: Option<Arc<dyn Workloads>>,
     /// The tests of the run's nodes. A plan has none.
     pub node_tests: Option<Arc<dyn NodeTests>>,
 }
@@ -185,7 +185,7 @@ pub type Ensured<'p> = dyn Fn(&str) -> bool + Sync + 'p;
 
 /// Where the state of a cluster comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sources {
+pub enum StateSources {
     /// From the API. This is enough for the steps on workers.
     Api,
     /// Also from each member of etcd and each API server, even if the API does not answer.
@@ -217,7 +217,7 @@ pub trait NodePresence: Send + Sync {
         inventory: &Inventory,
         ports: &Ports,
         is_ensured: &Ensured<'_>,
-        sources: Sources,
+        sources: StateSources,
     ) -> Option<LiveCluster>;
 
     /// Returns the nodes that joined the cluster after the inventory was read, also those with the name of an earlier node.
@@ -341,10 +341,10 @@ pub struct Actions {
     pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
     pub(crate) pending_changes: Option<Arc<dyn PendingChanges>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
-    pub(crate) new_applications: Option<NewApplications>,
+    pub(crate) new_workloads: Option<NewWorkloads>,
     pub(crate) new_node_tests: Option<NewNodeTests>,
     pub(crate) soaker: Option<Arc<dyn Soaker>>,
-    pub(crate) measures_harm: bool,
+    pub(crate) measures_downtime: bool,
     pub(crate) records_commands: bool,
     pub(crate) command_log: Option<Arc<LogFile>>,
     pub(crate) find_logs: Option<FindLogs>,
@@ -392,9 +392,9 @@ impl Actions {
         Actions { announcer: Some(announcer), ..self }
     }
 
-    /// Lets each run watch its [`Applications`].
-    pub fn with_applications(self, new: NewApplications) -> Actions {
-        Actions { new_applications: Some(new), ..self }
+    /// Lets each run watch its [`Workloads`].
+    pub fn with_workloads(self, new: NewWorkloads) -> Actions {
+        Actions { new_workloads: Some(new), ..self }
     }
 
     /// Lets each run have its [`NodeTests`], and repeat them in its canary soaks.
@@ -402,9 +402,9 @@ impl Actions {
         Actions { new_node_tests: Some(new), soaker: Some(soaker), ..self }
     }
 
-    /// Lets the watch also measure the harm of the run.
-    pub fn measuring_harm(self) -> Actions {
-        Actions { measures_harm: true, ..self }
+    /// Lets the watch also measure the downtime of the run.
+    pub fn measuring_downtime(self) -> Actions {
+        Actions { measures_downtime: true, ..self }
     }
 
     /// Lets the run record each command that may change something.

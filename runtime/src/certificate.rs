@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 
 /// The command that renews expired certificates, as hints quote it. A caller that knows the nodes adds them.
 const RENEW_COMMAND: &str = "`kup run std/certs-renew --no-cluster`";

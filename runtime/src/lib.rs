@@ -3,7 +3,6 @@
 
 pub mod action;
 pub mod address;
-pub mod applications;
 pub mod certificate;
 mod command_line;
 pub mod credentials;
@@ -11,14 +10,13 @@ pub mod download;
 pub mod driver;
 pub mod failed_read;
 pub mod file;
-pub mod hinted;
+pub mod hinted_error;
 pub mod journal;
 pub mod local_files;
 pub mod lock;
 pub mod logs;
 pub mod merge_patch;
 pub mod node_tests;
-mod obstacle;
 pub mod pod;
 pub mod port;
 pub mod preview;
@@ -30,9 +28,11 @@ pub mod secret;
 pub mod session;
 pub mod shell_script;
 pub mod soak;
+mod ssh_obstacle;
 pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;
+pub mod workloads;
 pub mod yaml;
 
 /// Makes an `async fn` return a boxed future. Use it for large functions that other crates await, and for those with many

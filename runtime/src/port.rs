@@ -10,8 +10,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use thiserror::Error;
 
-pub use crate::obstacle::{Obstacle, advice};
-use crate::script::Answer;
+use crate::script::ScriptAnswer;
+pub use crate::ssh_obstacle::{SshObstacle, advice};
 
 /// Marks a request to the API that the client must not repeat, because its sender measures the answers.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub struct Ports {
 /// The HTTP responses that a test supplies.
 pub trait HttpMock: Send + Sync {
     /// Returns the response to a request, if there is one. `node` is the node that the script runs for.
-    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<Answer>;
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<ScriptAnswer>;
 }
 
 /// Sends HTTP requests: those of scripts, and those of kup to the monitoring of its user.
@@ -45,7 +45,7 @@ pub trait HttpMock: Send + Sync {
 pub trait HttpClient: Send + Sync {
     /// Sends a request and waits for the answer. The implementation sets a timeout. Redirects are not
     /// followed, because they may lead to a host that the playbook does not list.
-    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Answer;
+    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> ScriptAnswer;
 }
 
 /// Provides the shells of nodes.
@@ -228,7 +228,7 @@ pub enum ShellError {
         /// A command with which the user can try the same connection; may be empty.
         by_hand: String,
         /// The cause of the failed connection.
-        obstacle: Obstacle,
+        obstacle: SshObstacle,
     },
     /// The connection was lost while the command ran, so its result is unknown.
     #[error("lost the connection to {host} while running a command: {reason}")]

@@ -122,15 +122,15 @@ mod tests {
     use kube::api::{Api, DeleteParams, EvictParams, ListParams, Patch, PatchParams, PostParams};
 
     use super::*;
-    use crate::real::{Local, SystemClock};
+    use crate::real::{LocalHost, SystemClock};
 
     struct Here;
     impl Shells for Here {
         fn on(&self, _: &str) -> Arc<dyn Shell> {
-            Arc::new(Local)
+            Arc::new(LocalHost)
         }
         fn here(&self) -> Arc<dyn Shell> {
-            Arc::new(Local)
+            Arc::new(LocalHost)
         }
     }
 

@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use engine::sent::{Port, Sent, SentResult};
+use engine::sent_commands::{Port, Sent, SentResult};
 use http::{Method, Request};
 use kube::client::Body;
 
 use crate::command_line::{cleaned, describe, quoted};
-use crate::logs::{CommandLog, Entry};
+use crate::logs::{CommandLog, LogEntry};
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
 use crate::session::Session;
@@ -80,7 +80,7 @@ impl Recorder {
     }
 
     /// Records a change. `output` is the part of its log entry that the record lacks.
-    fn record(&self, sent: Sent, output: Entry) {
+    fn record(&self, sent: Sent, output: LogEntry) {
         if let Some(log) = &self.log {
             log.change(entry(&sent, output));
         }
@@ -89,8 +89,8 @@ impl Recorder {
 }
 
 /// Returns the log entry for a record and its output.
-fn entry(sent: &Sent, output: Entry) -> Entry {
-    Entry {
+fn entry(sent: &Sent, output: LogEntry) -> LogEntry {
+    LogEntry {
         host: Some(sent.place().to_string()),
         text: sent.command.clone(),
         result: sent.outcome(),
@@ -109,12 +109,12 @@ struct Open<'r> {
     recorder: &'r Recorder,
     /// `None` if the command has not started.
     sent: Option<Sent>,
-    output: Entry,
+    output: LogEntry,
 }
 
 impl Open<'_> {
     fn new(recorder: &Recorder, sent: Option<Sent>) -> Open<'_> {
-        Open { recorder, sent, output: Entry::default() }
+        Open { recorder, sent, output: LogEntry::default() }
     }
 
     /// Awaits the end of a shell command.
@@ -128,10 +128,10 @@ impl Open<'_> {
         let ended = match tokio::time::timeout(SLOW, &mut work).await {
             Ok(ended) => ended,
             Err(_) => {
-                log.change(Entry {
+                log.change(LogEntry {
                     result: "started".to_string(),
                     failed: false,
-                    ..entry(sent, Entry::default())
+                    ..entry(sent, LogEntry::default())
                 });
                 work.await
             }
@@ -152,7 +152,7 @@ impl Open<'_> {
 
     fn exited(mut self, command: &Command, output: &Output) {
         if self.sent.is_some() && self.recorder.log.is_some() {
-            self.output = Entry::of_output(output, command.sensitive);
+            self.output = LogEntry::of_output(output, command.sensitive);
         }
 
         let code = output.code;
@@ -268,7 +268,7 @@ impl Shells for RecordingShells {
         };
         let sent = self.recorder.of_shell(Some(ssh), command);
         let sent = Sent { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
-        self.recorder.record(sent, Entry::of_output(output, false));
+        self.recorder.record(sent, LogEntry::of_output(output, false));
     }
 }
 
@@ -295,7 +295,7 @@ impl RecordingShell {
             return;
         }
         let sent = Sent { result: SentResult::Failed, code: Some(output.code), ..self.sent(command) };
-        log.failed_read(entry(&sent, Entry::of_output(output, command.sensitive)));
+        log.failed_read(entry(&sent, LogEntry::of_output(output, command.sensitive)));
     }
 
     /// Reports a call to the debug log. The text is built only if that log is enabled.

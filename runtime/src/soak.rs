@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 use engine::plan::Plan;
 use engine::problem::Failure;
-use engine::soak::{Report, Task};
+use engine::soak::{SoakReport, SoakTask};
 
 use crate::action::Context;
-use crate::applications::OnWait;
 use crate::session::Session;
+use crate::workloads::OnWait;
 
 /// Works through the soaks of a run.
 #[async_trait]
@@ -17,9 +17,9 @@ pub trait Soaker: Send + Sync {
         &self,
         cx: &Context,
         plan: &Plan,
-        task: &Task,
+        task: &SoakTask,
         waiting: OnWait<'_>,
-    ) -> Result<Report, Failure>;
+    ) -> Result<SoakReport, Failure>;
 
     /// Removes the taints that an interrupted part has left.
     async fn stop_steering(&self, session: &Session) -> Result<(), Failure>;

@@ -8,7 +8,7 @@ use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::granit_parser::{ErrorKind, ScanError};
 use serde_saphyr::{DuplicateKeyPolicy, Error, ExternalMessageSource, Options};
 
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 
 /// The maximum number of documents in a file.
 const DOCUMENTS: usize = 100_000;

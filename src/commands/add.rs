@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use operations::files::atomic_write;
-use operations::package::change::Change;
+use operations::package::change::ProjectChange;
 use operations::package::tables::{self, TABLES, TableLine};
 use operations::package::update::is_added;
 use operations::package::{Project, is_name, source};
@@ -35,7 +35,7 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
         return Ok(Exit::Done);
     }
 
-    let mut change = Change::of(project)?;
+    let mut change = ProjectChange::of(project)?;
     let source = change.open(name, &wanted)?;
     let package = change.fetch(name, &source, wanted)?;
     finish(console, &change)?;
@@ -68,7 +68,7 @@ pub(crate) fn add_tables(console: Console, address: &str, yes: bool) -> Result<E
     }
     project.verify()?;
     let wanted = source::parse(&project, address)?;
-    let mut change = Change::of(project)?;
+    let mut change = ProjectChange::of(project)?;
     let source = change.open(TABLES, &wanted)?;
     change.fetch(TABLES, &source, wanted)?;
     review(console, &change, &[])?;

@@ -4,12 +4,12 @@
 use engine::plan::Gate;
 use engine::scheduler::Input;
 use operations::identity::{timestamp, whoami};
-use operations::record::control_socket::Request;
+use operations::record::control_socket::ControlRequest;
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::approval::{Codes, answer};
 use operations::run::decision::reason;
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -42,14 +42,19 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
         let mut requests = Vec::new();
         for gate in approvals {
             let gate = saved.plan().gate_key(gate).to_string();
-            requests.push(Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() });
+            requests.push(ControlRequest::Approve {
+                gate,
+                by: whoami(),
+                when: timestamp(),
+                why: why.clone(),
+            });
         }
         return hand_over(cli, &saved, &requests, "approved");
     }
 
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    launch::resume(&cli.context, cli, saved, inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved, inputs, LockClaim::Own)
 }
 
 /// Returns the open approvals that the user may give: with a code, with the name of the run, or after a question.

@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
-use dsl::Checked;
+use dsl::CheckedProgram;
 use operations::files::atomic_write;
 use operations::files::loader::{self, PLAYBOOK};
 use operations::package::Project;
 use operations::plan::example_clusters;
 use operations::playbook::compile;
-use operations::playbook::fix::{Change, fix};
+use operations::playbook::fix::{AppliedFix, fix};
 use operations::wording::count;
 use operations::{Error, Exit, Result, one_line, printable};
 
@@ -27,15 +27,16 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
     for file in &args.files {
         let name = if is_stdin(file) { "stdin".to_string() } else { file.display().to_string() };
         let name = printable(&name);
-        let (Checked { sources, program, tried, mut diagnostics, .. }, changes) = match read(file, args) {
-            Ok(read) => read,
-            Err(error) if error.exit == Exit::Usage => {
-                console.error(&error);
-                is_wrong = true;
-                continue;
-            }
-            Err(error) => return Err(error),
-        };
+        let (CheckedProgram { sources, program, tried, mut diagnostics, .. }, changes) =
+            match read(file, args) {
+                Ok(read) => read,
+                Err(error) if error.exit == Exit::Usage => {
+                    console.error(&error);
+                    is_wrong = true;
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
 
         if let Some(program) = program.or(tried) {
             diagnostics.extend(example_clusters::judge(&program));
@@ -87,7 +88,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
 }
 
 /// Reads and checks a file. With `--fix`, fixes it first.
-fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
+fn read(file: &Path, args: &CheckArgs) -> Result<(CheckedProgram, Vec<AppliedFix>)> {
     if is_stdin(file) || args.fix {
         compile::open_project(file)?;
     }
@@ -113,8 +114,8 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
 }
 
 /// Describes an applied fix.
-fn describe(change: &Change) -> String {
-    let Change { code, place, was, is } = change;
+fn describe(change: &AppliedFix) -> String {
+    let AppliedFix { code, place, was, is } = change;
     let what = match (was.trim(), is.trim()) {
         ("", "") => "corrected whitespace".to_string(),
         ("", is) => format!("added `{is}`"),

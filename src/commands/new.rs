@@ -10,7 +10,7 @@ use operations::environment::{Api, Environment};
 use operations::files::atomic_write;
 use operations::options::sim::EXAMPLE_TARGET;
 use operations::{Error, Exit, Result, printable, shell_word};
-use stdlib::hosts::Role;
+use stdlib::hosts::HostRole;
 use stdlib::inventory::{ClusterListing, list};
 
 use crate::cli::Cli;
@@ -203,7 +203,7 @@ pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterLis
 
 /// Returns the version to which an upgrade leads. Fails if kubeadm did not set up the cluster.
 fn target(cluster: &ClusterListing) -> Result<String> {
-    let has_control_plane = cluster.nodes.iter().any(|node| node.roles.contains(&Role::ControlPlane));
+    let has_control_plane = cluster.nodes.iter().any(|node| node.roles.contains(&HostRole::ControlPlane));
     match (&cluster.version, &cluster.next) {
         (Some(version), next) if has_control_plane && version.vendor.is_empty() => {
             Ok(next.as_ref().unwrap_or(version).to_string())

@@ -8,14 +8,14 @@ use operations::plan::accept;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::record::later_runs::{Direction, LaterRuns};
-use operations::record::place::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
-use operations::run::decision::Changes;
+use operations::run::decision::ResumeChanges;
 use operations::run::key::RunKey;
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::open_run::{self, abort_command, cost_of_starting_over};
-use operations::run::stay;
+use operations::run::stay_paused;
 use operations::wording::{count, first_of};
 use operations::{Exit, Result, one_line};
 
@@ -30,7 +30,7 @@ pub(super) fn choose(
     cli: &Cli,
     request: &mut RunRequest,
     plan: Option<&str>,
-) -> Result<Option<(RunRecord, Changes)>> {
+) -> Result<Option<(RunRecord, ResumeChanges)>> {
     let mut newest = None;
     for saved in open_run::find(&cli.context, &request.args) {
         match compare(cli, &saved, request, plan) {
@@ -64,12 +64,12 @@ fn compare(
     saved: &RunRecord,
     request: &RunRequest,
     plan: Option<&str>,
-) -> Result<Changes, String> {
+) -> Result<ResumeChanges, String> {
     let changes = open_run::compare(saved, request)?;
     let state = saved.state();
     let why = if plan.is_some_and(|wanted| !saved.stored.digest.starts_with(wanted)) {
         "it has a different plan"
-    } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
+    } else if saved.has_other_process() || !matches!(saved.place, RunLocation::Here) {
         "it has a key"
     } else if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
         "its rollback has not finished"
@@ -118,7 +118,7 @@ pub(super) fn continue_run(
     request: &RunRequest,
     key: Option<&RunKey>,
     mut saved: RunRecord,
-    mut changes: Changes,
+    mut changes: ResumeChanges,
 ) -> Result<Exit> {
     let console = cli.console;
     let run = saved.id().to_string();
@@ -146,7 +146,7 @@ pub(super) fn continue_run(
         }
         let answers = key.answers(&saved)?;
         if !answers.is_empty() {
-            return stay::carry_out(&cli.context, cli, key, saved, answers);
+            return stay_paused::carry_out(&cli.context, cli, key, saved, answers);
         }
         if let Some(exit) = final_exit(&saved) {
             return report_end(cli, &saved, exit);
@@ -173,8 +173,10 @@ pub(super) fn continue_run(
     let (saved, start, claim) = match key {
         Some(key) => (saved, Input::Continue { by: whoami() }, key.claim()),
         // A killed process has not finished its abort.
-        None if saved.state().stops.abort.is_some() => (saved, Input::Continue { by: whoami() }, Claim::Own),
-        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
+        None if saved.state().stops.abort.is_some() => {
+            (saved, Input::Continue { by: whoami() }, LockClaim::Own)
+        }
+        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, LockClaim::Own),
     };
     let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
     let only = saved.stored.inventory.only.join(",");
@@ -215,7 +217,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
     Ok(exit)
 }
 
-fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
+fn print_pause(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) {
     let why = one_line(saved.summary().pause().unwrap_or("requested by a user"));
     cli.console.alarm(&format!("run {} is paused: {why}", saved.id()));
     if !changes.is_empty() {
@@ -225,7 +227,12 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
 }
 
 /// Shows what a repeated command would do: its changes, and the rest of the stored plan.
-pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
+pub(super) fn preview(
+    cli: &Cli,
+    args: &RunOptions,
+    saved: &RunRecord,
+    changes: &ResumeChanges,
+) -> Result<Exit> {
     let console = cli.console;
     let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
@@ -242,7 +249,7 @@ pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: 
 
     // Nodes with the same remaining steps share one list.
     let plan = scheduler.plan();
-    let excluded = [saved.left_out(), changes.without.clone()].concat();
+    let excluded = [saved.excluded(), changes.without.clone()].concat();
     let mut lanes: Vec<(Vec<String>, Vec<&str>)> = Vec::new();
     for id in plan.ids() {
         let is_left = scheduler.may_still_start(id)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use operations::library::access::{Access, Right, access};
+use operations::library::access::{RequiredAccess, Right, access};
 use operations::options::RunOptions;
 use operations::plan::default_cluster;
 use operations::playbook::compile;
@@ -58,7 +58,7 @@ fn choose_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
 }
 
 /// Formats the roles and their bindings, with comments about the permissions on the nodes.
-fn manifests(file: &str, access: &Access, user: &str) -> String {
+fn manifests(file: &str, access: &RequiredAccess, user: &str) -> String {
     let mut by_namespace: BTreeMap<Option<&str>, Vec<&Right>> = BTreeMap::new();
     for right in &access.api {
         by_namespace.entry(right.namespace.as_deref()).or_default().push(right);

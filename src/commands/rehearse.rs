@@ -10,7 +10,7 @@ use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::default_cluster;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::{Reason, Verdict};
+use operations::plan::verdict::{PlanVerdict, VerdictReason};
 use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
@@ -24,7 +24,7 @@ use crate::cli::Cli;
 use crate::cli::args::{FaultCount, RehearseArgs};
 use crate::report::rehearsal::{Summary, details, forecast_lines};
 use crate::report::{EstimateLine, typed_line};
-use crate::run::findings::{Entered, Findings};
+use crate::run::findings::{Entered, ReviewPrinter};
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::questions;
 
@@ -115,7 +115,7 @@ impl Job<'_> {
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         if obstacle(&planned).is_some() {
             let review = rehearsals.review(&cli.context, &start, planned);
-            Findings { cli, request: &request, review: &review }
+            ReviewPrinter { cli, request: &request, review: &review }
                 .print(&Entered { name: "rehearse", ..Entered::default() });
             self.print_preparations(&findings(&review.verdict));
             return Ok(Exit::Blocked);
@@ -137,7 +137,7 @@ impl Job<'_> {
         };
 
         if console.style == Style::Json {
-            summary.applications = review.forecast.drains.applications;
+            summary.workloads = review.forecast.drains.workloads;
             summary.cluster.clone_from(&self.cluster);
             console.result(&typed_line("rehearsal", &summary));
         }
@@ -170,7 +170,7 @@ impl Job<'_> {
         }
         print(&summary.text());
         if let Some(times) = &review.forecast.times {
-            print(&forecast_lines(times, &review.forecast.drains.applications));
+            print(&forecast_lines(times, &review.forecast.drains.workloads));
         }
 
         // Say what to do before the real run.
@@ -215,6 +215,11 @@ impl Job<'_> {
 }
 
 /// Returns the blockers and the warnings of the plan.
-fn findings(verdict: &Verdict) -> Vec<String> {
-    verdict.blockers.iter().map(Reason::refusal).chain(verdict.warnings.iter().map(Reason::line)).collect()
+fn findings(verdict: &PlanVerdict) -> Vec<String> {
+    verdict
+        .blockers
+        .iter()
+        .map(VerdictReason::refusal)
+        .chain(verdict.warnings.iter().map(VerdictReason::line))
+        .collect()
 }

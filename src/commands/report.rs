@@ -9,7 +9,7 @@ use operations::record::run_record::RunRecord;
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
-use crate::report::{Snapshot, page};
+use crate::report::{RunSnapshot, page};
 use crate::style::Style;
 
 /// Prints the page. On a terminal, saves it instead.
@@ -19,7 +19,7 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
             .hint("use `kup show RUN --json` for all events"));
     }
     let saved = RunRecord::open_to_show(&cli.context, run)?;
-    let run = Snapshot::new(&saved);
+    let run = RunSnapshot::new(&saved);
     let next = next_command::alternatives(&cli.context, &saved, run.alive);
     let html = page(&run, &remaining::lines(&cli.context, &saved), &next, None);
     if io::stdout().is_terminal() {

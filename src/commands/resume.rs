@@ -6,11 +6,11 @@ use engine::problem::Accepted;
 use engine::scheduler::Input;
 use operations::identity::whoami;
 use operations::plan::accept;
-use operations::record::control_socket::{Request, send};
+use operations::record::control_socket::{ControlRequest, send};
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
-use operations::run::decision::{Changes, must_be_excludable, must_be_idle, must_keep_work, reason};
-use operations::run::launch::{self, Claim};
+use operations::run::decision::{ResumeChanges, must_be_excludable, must_be_idle, must_keep_work, reason};
+use operations::run::launch::{self, LockClaim};
 use operations::run::{changed_values, new_settings};
 use operations::{Error, Exit, Result, one_line};
 
@@ -65,16 +65,21 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
     must_keep_work(&saved, without)?;
     let accepts_finding = !accepted.is_empty();
-    let mut changes =
-        Changes { settings, without: without.clone(), accepts_finding, notes, ..Changes::default() };
+    let mut changes = ResumeChanges {
+        settings,
+        without: without.clone(),
+        accepts_finding,
+        notes,
+        ..ResumeChanges::default()
+    };
     confirm(cli, &saved, &changes, *yes)?;
 
     changes.without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
         console.say(&saved.cluster_line());
         print_unreported(console, &saved, &accepted);
-        let Changes { settings, without, .. } = changes;
-        send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;
+        let ResumeChanges { settings, without, .. } = changes;
+        send(&saved, &[ControlRequest::Resume { by: whoami(), why, without, accepted, settings }])?;
         if saved.is_alive() {
             console.say("the waiting kup process will continue the run");
         }
@@ -86,7 +91,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
-    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, LockClaim::Own)
 }
 
 /// Reports how the values file differs from a run that is about to continue.
@@ -98,14 +103,14 @@ pub(super) fn check_values(cli: &Cli, saved: &RunRecord, verb: &str, set: &[Stri
 }
 
 /// Shows how a run would continue, and fails unless the user agrees.
-pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &Changes, yes: bool) -> Result<()> {
+pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges, yes: bool) -> Result<()> {
     saved.must_have_same_files()?;
     print_changes(cli, saved, changes)?;
     cli.console.confirm(yes, &format!("Continue {}?", saved.in_question()))
 }
 
 /// Prints what a run waits for, and what will differ from its plan. Returns the steps that a person has undone.
-pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<Vec<StepId>> {
+pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) -> Result<Vec<StepId>> {
     let console = cli.console;
     print_what_follows(console, saved);
     for note in &changes.notes {
@@ -154,7 +159,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     cli.console.confirm(yes, &question)?;
 
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    launch::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
+    launch::resume(&cli.context, cli, saved, inputs, LockClaim::TakeOver { force })
 }
 
 /// Prints the rollback that the run starts when it continues, or else the approvals that it waits for.

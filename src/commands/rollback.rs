@@ -4,13 +4,13 @@ use engine::event::Outcome;
 use engine::scheduler::{Input, Mode};
 use operations::environment::reachability::Required;
 use operations::identity::whoami;
-use operations::record::control_socket::Request;
+use operations::record::control_socket::ControlRequest;
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, reason};
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::rollback::{
-    is_rolled_back, kept_changes, must_have_way_back, node_must_have_way_back, open_for_node,
+    is_rolled_back, kept_changes, must_allow_rollback, node_must_allow_rollback, open_for_node,
 };
 use operations::run::rollback_goal;
 use operations::{Exit, Result, one_line};
@@ -42,7 +42,7 @@ pub(crate) fn rollback(
         console.say(&format!("run {name} is already rolled back"));
         return Ok(Exit::Done);
     }
-    must_have_way_back(&saved)?;
+    must_allow_rollback(&saved)?;
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(None))?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
@@ -55,11 +55,18 @@ pub(crate) fn rollback(
 
     if saved.has_other_process() {
         let text = "rollback requested: running steps will finish, then all steps will be undone";
-        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
+        return hand_over(cli, &saved, &[ControlRequest::Rollback { by: whoami(), why }], text);
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
     let required = Required::AllNodes { except: unreachable };
-    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
+    launch::resume_if_reachable(
+        &cli.context,
+        cli,
+        saved.with_repaired_files(),
+        inputs,
+        LockClaim::Own,
+        &required,
+    )
 }
 
 /// Rolls back one node of a run. The run is paused afterwards, but the command has succeeded if the node is back.
@@ -80,7 +87,7 @@ pub(crate) fn rollback_node(
         print_next_commands(cli, &saved);
         return Ok(Exit::Done);
     }
-    node_must_have_way_back(&saved, node)?;
+    node_must_allow_rollback(&saved, node)?;
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(Some(node)))?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
@@ -95,13 +102,13 @@ pub(crate) fn rollback_node(
         let text = format!(
             "rollback of {node} requested: running steps will finish first, and the run will pause afterward"
         );
-        let request = Request::RollbackNode { node: node.to_string(), by: whoami(), why };
+        let request = ControlRequest::RollbackNode { node: node.to_string(), by: whoami(), why };
         return hand_over(cli, &saved, &[request], &text);
     }
     let inputs = vec![Input::RollbackNode { node: node.to_string(), by: whoami(), why }];
     let required = Required::Node(node.to_string());
     let saved = saved.with_repaired_files();
-    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, Claim::Own, &required)?;
+    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, LockClaim::Own, &required)?;
 
     let saved = RunRecord::open(&cli.context, Some(&name))?;
     Ok(if is_rolled_back(&saved, node) { Exit::Done } else { exit })

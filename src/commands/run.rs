@@ -9,24 +9,24 @@ use operations::plan::reviewed::Reviewed;
 use operations::prepare::Connector;
 use operations::record::state::waits_for_a_person;
 use operations::run::key::RunKey;
-use operations::run::{launch, stay};
+use operations::run::{launch, stay_paused};
 use operations::{Error, Exit, Result, one_line, printable};
 use stdlib::finding::blocks_drains;
 
 use super::open_run;
 use super::upgrade::version;
 use crate::cli::Cli;
-use crate::cli::args::RunCommand;
+use crate::cli::args::RunCommandArgs;
 use crate::report::plan::nothing;
 use crate::report::plan::summary::Depth;
-use crate::run::findings::{Entered, Findings, shows_summary};
+use crate::run::findings::{Entered, ReviewPrinter, shows_summary};
 use crate::run::offers::Offers;
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::Console;
-use crate::terminal::questions::{self, Answer};
+use crate::terminal::questions::{self, PromptAnswer};
 
-/// A [`RunCommand`] with its options in the form that the operations take. `kup upgrade` adds its playbook to them.
+/// A [`RunCommandArgs`] with its options in the form that the operations take. `kup upgrade` adds its playbook to them.
 pub(super) struct NewRun {
     pub(super) args: RunOptions,
     pub(super) yes: bool,
@@ -37,8 +37,8 @@ pub(super) struct NewRun {
     pub(super) stay: bool,
 }
 
-impl From<RunCommand> for NewRun {
-    fn from(RunCommand { args, yes, plan, forecast, key, stay }: RunCommand) -> NewRun {
+impl From<RunCommandArgs> for NewRun {
+    fn from(RunCommandArgs { args, yes, plan, forecast, key, stay }: RunCommandArgs) -> NewRun {
         let forecast = forecast.or_else(|| plan.clone()?.forecast);
         NewRun { args: args.options(), yes, plan: plan.map(|plan| plan.hash), forecast, key, stay }
     }
@@ -119,7 +119,7 @@ fn begin(
             let (needed, optional) = offers.open(&review, &given);
             let mut accepted = offers.ask(needed);
             if accepted.is_empty() {
-                let findings = Findings { cli, request, review: &review };
+                let findings = ReviewPrinter { cli, request, review: &review };
                 must_be_ready(console, command, &findings, &entered)?;
                 show(console, &findings, &entered);
                 accepted = offers.ask(optional);
@@ -146,7 +146,7 @@ fn begin(
 }
 
 /// Says how to fix a disruption budget of a simulated cluster. The command in its hint would reach the real cluster of the user.
-fn explain_simulated_fix(console: Console, findings: &Findings<'_>, entered: &Entered) {
+fn explain_simulated_fix(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) {
     let view = findings.view();
     let has_budget =
         view.review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings).any(blocks_drains);
@@ -167,7 +167,7 @@ fn explain_simulated_fix(console: Console, findings: &Findings<'_>, entered: &En
 fn must_be_ready(
     console: Console,
     command: &NewRun,
-    findings: &Findings<'_>,
+    findings: &ReviewPrinter<'_>,
     entered: &Entered,
 ) -> Result<()> {
     if findings.review.verdict.is_blocked() {
@@ -192,7 +192,7 @@ fn must_be_ready(
 }
 
 /// Shows a plan that can run.
-fn show(console: Console, findings: &Findings<'_>, entered: &Entered) {
+fn show(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) {
     let view = findings.view();
     let review = view.review;
     let asks = review.plan.has_work() && !entered.yes;
@@ -223,7 +223,7 @@ fn show(console: Console, findings: &Findings<'_>, entered: &Entered) {
 }
 
 /// Fails unless the user agrees to the changes of a plan, or has given `--yes`.
-fn confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Result<()> {
+fn confirm(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) -> Result<()> {
     let view = findings.view();
     let review = view.review;
     if entered.yes || !review.plan.has_work() {
@@ -241,13 +241,13 @@ fn confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Resu
 
     // The user has only seen the summary, and can ask for more.
     let mut answer = questions::choose(console, &question, &["details"]);
-    if let Answer::Other(_) = answer {
+    if let PromptAnswer::Other(_) = answer {
         console.result("");
         findings.print_with_plan(entered, Depth::Details);
         console.result("");
         answer = questions::choose(console, &question, &[]);
     }
-    if answer != Answer::Yes {
+    if answer != PromptAnswer::Yes {
         console.say("nothing was changed");
         return Err(Error::reported(Exit::Usage));
     }
@@ -272,8 +272,8 @@ fn stay_until_end(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
         }
 
         cli.console.say("waiting for a command such as `kup approve` to continue the run");
-        let Some(inputs) = stay::answers(&cli.context, &saved, signal::wait())? else { break };
-        exit = match stay::carry_out(&cli.context, cli, key, saved, inputs) {
+        let Some(inputs) = stay_paused::answers(&cli.context, &saved, signal::wait())? else { break };
+        exit = match stay_paused::carry_out(&cli.context, cli, key, saved, inputs) {
             Ok(exit) => exit,
             // Nothing has happened, for example because a node does not answer.
             Err(error) if key.saved(&cli.context)?.is_paused() => {

@@ -9,7 +9,7 @@ use operations::advice::{next_command, remaining};
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
 use operations::record::later_runs::LaterRuns;
-use operations::record::place::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::run::cluster_notes;
 use operations::wording::{count, first_of, said_by, step_label, took, utc_time};
@@ -19,8 +19,8 @@ use crate::cli::Cli;
 use crate::report::cluster_state::ClusterState;
 use crate::report::ending;
 use crate::report::{
-    Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
-    traffic_warnings, warn_of_exceptions, warning_lines,
+    NodesByPool, RunSnapshot, all_failures, downtime_lines, failure_rows, mode_word, node_lines, state_text,
+    status_line, traffic_warnings, warn_of_exceptions, warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, last_screen};
 use crate::style::{BOLD, DIM, RESET, Style, YELLOW};
@@ -35,7 +35,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let mut saved = RunRecord::open_to_show(&cli.context, run)?;
     cluster_notes::add_to(&cli.context, &mut saved);
     let later = if saved.is_over() { None } else { Some(LaterRuns::of(&cli.context, &saved)) };
-    let run = Snapshot::new(&saved);
+    let run = RunSnapshot::new(&saved);
     let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
 
     let cluster = ClusterState::of(&cli.context, &saved);
@@ -55,7 +55,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 }
 
 /// Prints all that is known about a run, for a log and for `--verbose`.
-fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
+fn print_details(console: Console, run: &RunSnapshot<'_>, left: Option<u64>) {
     let saved = run.saved;
     print_state(console, run);
     for line in traffic_warnings(saved) {
@@ -66,13 +66,13 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
     }
 
     // What has happened so far.
-    for line in Pools::of(saved).lines() {
+    for line in NodesByPool::of(saved).lines() {
         console.result(&line);
     }
-    let mut harm = harm_lines(saved.scheduler().plan(), saved.summary());
-    if !harm.is_empty() {
-        harm.extend(run.last_measured().map(|when| format!("  last measured {when}")));
-        console.wrapped(&(console.style.relabel(&harm.join("\n")) + "\n"));
+    let mut downtime = downtime_lines(saved.scheduler().plan(), saved.summary());
+    if !downtime.is_empty() {
+        downtime.extend(run.last_measured().map(|when| format!("  last measured {when}")));
+        console.wrapped(&(console.style.relabel(&downtime.join("\n")) + "\n"));
     }
     print_joined(console, saved);
     for line in node_lines(saved, run.alive)
@@ -98,7 +98,7 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
 }
 
 /// Prints the work that remains, and the commands for it.
-fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_>>) {
+fn print_what_remains(cli: &Cli, run: &RunSnapshot<'_>, later: Option<&LaterRuns<'_>>) {
     let console = cli.console;
     let saved = run.saved;
     let mut notes: Vec<String> =
@@ -130,7 +130,7 @@ fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_
 /// Prints the status for a terminal. It ends like the run itself, with the result and the next commands.
 fn print_for_person(
     cli: &Cli,
-    run: &Snapshot<'_>,
+    run: &RunSnapshot<'_>,
     left: Option<u64>,
     later: Option<&LaterRuns<'_>>,
     cluster: &ClusterState,
@@ -143,7 +143,7 @@ fn print_for_person(
     console.wrapped(&saved.cluster_line());
     let begun = one_line(&format!("run {}, started {} by {}", header.run, header.started, header.user));
     console.wrapped(&format!("{DIM}{begun}{RESET}\n"));
-    for line in Pools::of(saved).short_lines(layout) {
+    for line in NodesByPool::of(saved).short_lines(layout) {
         console.result(&line);
     }
 
@@ -171,9 +171,9 @@ fn print_for_person(
 }
 
 /// Warns that this machine may not know the newest state of a run.
-fn note_about_copy(run: &Snapshot<'_>) -> Option<String> {
+fn note_about_copy(run: &RunSnapshot<'_>) -> Option<String> {
     match &run.saved.place {
-        Place::Copy { namespace, .. } if !run.alive => Some(format!(
+        RunLocation::Copy { namespace, .. } if !run.alive => Some(format!(
             "this machine has only a copy of the run; add `--journal {namespace}` for its current state"
         )),
         _ => None,
@@ -181,7 +181,7 @@ fn note_about_copy(run: &Snapshot<'_>) -> Option<String> {
 }
 
 /// Prints which run this is, its state, and how many steps are in each state.
-fn print_state(console: Console, run: &Snapshot<'_>) {
+fn print_state(console: Console, run: &RunSnapshot<'_>) {
     let saved = run.saved;
     let header = &run.saved.recorded.header;
     let say = |text: &str| console.wrapped(text);
@@ -253,7 +253,7 @@ fn print_decisions(console: Console, saved: &RunRecord) {
 }
 
 /// Prints the maintenance windows, the approvals and the hooks that the run waits for.
-fn print_waits(console: Console, run: &Snapshot<'_>) {
+fn print_waits(console: Console, run: &RunSnapshot<'_>) {
     let plan = run.saved.plan();
     let state = run.saved.state();
     let say = |text: &str| console.wrapped(text);
@@ -288,7 +288,7 @@ fn print_waits(console: Console, run: &Snapshot<'_>) {
 }
 
 /// Returns a line for each kind of active step, with its nodes.
-fn active_kinds(run: &Snapshot<'_>) -> Vec<String> {
+fn active_kinds(run: &RunSnapshot<'_>) -> Vec<String> {
     let plan = run.saved.plan();
     let mut kinds: IndexMap<String, Vec<String>> = IndexMap::new();
     for (id, how) in active_steps(run) {
@@ -304,7 +304,7 @@ fn active_kinds(run: &Snapshot<'_>) -> Vec<String> {
 }
 
 /// Returns the active steps, each with what it does.
-fn active_steps(run: &Snapshot<'_>) -> Vec<(StepId, String)> {
+fn active_steps(run: &RunSnapshot<'_>) -> Vec<(StepId, String)> {
     let plan = run.saved.plan();
     let mut steps = Vec::new();
     for id in plan.ids() {
@@ -335,7 +335,7 @@ fn print_problems(console: Console, saved: &RunRecord) {
 }
 
 /// Counts the steps by state.
-fn count_steps(run: &Snapshot<'_>) -> String {
+fn count_steps(run: &RunSnapshot<'_>) -> String {
     let mut counts: IndexMap<&str, usize> = IndexMap::new();
     for id in run.saved.plan().ids() {
         let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
@@ -345,7 +345,7 @@ fn count_steps(run: &Snapshot<'_>) -> String {
             StepState::Running { .. } | StepState::BackingOff { .. } => "in progress",
             StepState::Done => "done",
             StepState::Failed => "failed",
-            StepState::Skipped if has_failed || is_left_out(run.saved, id) => "skipped",
+            StepState::Skipped if has_failed || is_excluded(run.saved, id) => "skipped",
             StepState::Skipped => "not needed",
             StepState::Undoing => "being undone",
             StepState::Undone if has_failed => "failed and undone",
@@ -361,7 +361,7 @@ fn count_steps(run: &Snapshot<'_>) -> String {
 }
 
 /// Returns whether a person has skipped a step, or has left out its node.
-fn is_left_out(saved: &RunRecord, id: StepId) -> bool {
+fn is_excluded(saved: &RunRecord, id: StepId) -> bool {
     let excluded = &saved.state().excluded_nodes;
     saved.summary().waived.contains_key(&id)
         || saved.plan().nodes_of(id).any(|node| excluded.iter().any(|other| other == node))

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use operations::diff::diff;
-use operations::package::change::Change;
+use operations::package::change::ProjectChange;
 use operations::package::files::{self, Difference};
 use operations::package::update::{accept_files, fetch_locked, fetch_next};
-use operations::package::{Package, Project, tables};
+use operations::package::{LockedPackage, Project, tables};
 use operations::wording::count;
 use operations::{Error, Exit, Result, one_line, printable, shell_word};
 use serde_json::json;
@@ -23,7 +23,7 @@ type Chosen = BTreeMap<String, Option<String>>;
 
 /// Updates, accepts or restores packages.
 pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
-    let mut change = Change::of(Project::here()?)?;
+    let mut change = ProjectChange::of(Project::here()?)?;
     let chosen = choose(&change.old, args)?;
     if args.accept {
         return accept(console, change, &chosen);
@@ -90,7 +90,7 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
 }
 
 /// Writes the hashes of the files in `lib/` into the lock file.
-fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit> {
+fn accept(console: Console, mut change: ProjectChange, chosen: &Chosen) -> Result<Exit> {
     let mut lines = Vec::new();
     for name in chosen.keys() {
         for (path, difference) in accept_files(&mut change, name)? {
@@ -106,7 +106,7 @@ fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit>
 }
 
 /// Replaces the files in `lib/` with those of the locked commit.
-fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> Result<Exit> {
+fn restore(console: Console, mut change: ProjectChange, chosen: &Chosen, yes: bool) -> Result<Exit> {
     let mut has_accepted = false;
     for name in chosen.keys() {
         if !fetch_locked(&mut change, name)? {
@@ -122,7 +122,7 @@ fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> 
 
 /// Removes a package.
 pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit> {
-    let mut change = Change::of(Project::here()?)?;
+    let mut change = ProjectChange::of(Project::here()?)?;
     change.old.package(name)?;
     change.remove(name);
     review(console, &change, &[])?;
@@ -130,7 +130,7 @@ pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit> {
 }
 
 /// Prints what changes in the files, and then in the plans.
-pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -> Result<()> {
+pub(super) fn review(console: Console, change: &ProjectChange, libraries: &[PathBuf]) -> Result<()> {
     let mut files = Vec::new();
     let mut plans = package_plans::compare(change, libraries)?;
     for name in change.names() {
@@ -155,10 +155,10 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
 }
 
 /// Describes what changes in the files of a package.
-fn describe(change: &Change, name: &str) -> Result<String> {
+fn describe(change: &ProjectChange, name: &str) -> Result<String> {
     let folder = change.old.folder(name);
     let new = change.new.packages.get(name);
-    let version = new.map_or("removed".to_string(), Package::version);
+    let version = new.map_or("removed".to_string(), LockedPackage::version);
     let mut text = format!("{name}: {} -> {version}\n", change.old.package(name)?.version());
 
     let read = |file: &Path| runtime::file::read_text(file).unwrap_or_default();
@@ -176,7 +176,7 @@ fn describe(change: &Change, name: &str) -> Result<String> {
 }
 
 /// Asks, unless there is a `--yes`, and applies a change.
-pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Exit> {
+pub(super) fn confirm(console: Console, change: &ProjectChange, yes: bool) -> Result<Exit> {
     if !yes && !console.can_ask() {
         return Err(Error::usage("cannot prompt without a terminal, and `--yes` was not given")
             .hint("nothing was changed; to make these changes, add `--yes`"));
@@ -186,7 +186,7 @@ pub(super) fn confirm(console: Console, change: &Change, yes: bool) -> Result<Ex
 }
 
 /// Applies a change, and prints the new state of its packages.
-pub(super) fn finish(console: Console, change: &Change) -> Result<()> {
+pub(super) fn finish(console: Console, change: &ProjectChange) -> Result<()> {
     change.apply()?;
     for name in change.names() {
         let package = change.new.packages.get(name);

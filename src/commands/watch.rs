@@ -12,10 +12,10 @@ use operations::{Error, Exit, Result};
 use tokio::net::TcpListener;
 
 use crate::cli::Cli;
-use crate::report::{Live, Snapshot, page, reporter};
+use crate::report::{Live, RunSnapshot, page, reporter};
 use crate::run::next_steps::{print_exceptions, print_with_nodes};
 use crate::run::output::print_events;
-use crate::run::watch::{Page, serve};
+use crate::run::watch::{TaggedPage, serve};
 
 /// The time between two looks at the journal.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,7 +98,7 @@ struct ServedRun {
 
 impl ServedRun {
     /// Returns the newest page, or `None` if the tag is still the newest.
-    fn newest(&mut self, seen: &str) -> Result<Option<Page>> {
+    fn newest(&mut self, seen: &str) -> Result<Option<TaggedPage>> {
         let alive = self.saved.is_alive();
         let journal = self.saved.folder.journal();
         let length =
@@ -112,12 +112,12 @@ impl ServedRun {
         if tag == seen {
             return Ok(None);
         }
-        Ok(Some(Page { html: html(&self.cli, &self.saved, &self.durations), tag }))
+        Ok(Some(TaggedPage { html: html(&self.cli, &self.saved, &self.durations), tag }))
     }
 }
 
 fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
-    let run = Snapshot::new(saved);
+    let run = RunSnapshot::new(saved);
     let mut next = next_command::alternatives(&cli.context, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.
     if run.alive && next.is_empty() && !saved.state().open_approvals.is_empty() {

@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 use crate::report::VERSION;
 
 /// The complete reference.
-pub(crate) struct Reference {
+pub(crate) struct FullReference {
     /// The shipped modules with their verbs.
     pub(crate) modules: Vec<Module>,
     /// The shipped playbooks, the experimental ones last.
-    pub(crate) playbooks: Vec<Playbook>,
+    pub(crate) playbooks: Vec<PlaybookDoc>,
 }
 
 /// A shipped module.
@@ -38,12 +38,12 @@ pub(crate) struct Module {
     /// The source text.
     pub(crate) text: &'static str,
     /// The verbs in source order.
-    pub(crate) verbs: Vec<Verb>,
+    pub(crate) verbs: Vec<VerbDoc>,
 }
 
 /// A verb. `docs/json.md` documents its fields.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Verb {
+pub(crate) struct VerbDoc {
     v: u32,
     #[serde(rename = "type")]
     kind: String,
@@ -82,7 +82,7 @@ struct Param {
 
 /// A shipped playbook. `docs/json.md` documents its fields.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Playbook {
+pub(crate) struct PlaybookDoc {
     v: u32,
     #[serde(rename = "type")]
     kind: String,
@@ -100,7 +100,7 @@ pub(crate) struct Playbook {
 
 /// A word of the language. `docs/json.md` documents its fields.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Word {
+pub(crate) struct WordDoc {
     v: u32,
     #[serde(rename = "type")]
     kind: String,
@@ -121,8 +121,8 @@ pub(crate) struct PageLine {
     text: String,
 }
 
-impl From<&pages::Page> for PageLine {
-    fn from(page: &pages::Page) -> PageLine {
+impl From<&pages::ManualPage> for PageLine {
+    fn from(page: &pages::ManualPage) -> PageLine {
         let name = page.name.to_string();
         let title = page.title().to_string();
         let text = page.text.to_string();
@@ -130,27 +130,27 @@ impl From<&pages::Page> for PageLine {
     }
 }
 
-impl From<&dsl::vocabulary::Word> for Word {
-    fn from(word: &dsl::vocabulary::Word) -> Word {
+impl From<&dsl::vocabulary::Word> for WordDoc {
+    fn from(word: &dsl::vocabulary::Word) -> WordDoc {
         let name = word.name.to_string();
         let is = word.kind.to_string();
         let doc = word.doc.clone();
-        Word { v: VERSION, kind: "word".to_string(), name, is, doc }
+        WordDoc { v: VERSION, kind: "word".to_string(), name, is, doc }
     }
 }
 
-impl Reference {
+impl FullReference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
-    pub(crate) fn shipped() -> Reference {
+    pub(crate) fn shipped() -> FullReference {
         let modules =
             operations::library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
-        let mut playbooks: Vec<Playbook> = shipped::all().map(Playbook::read).collect();
+        let mut playbooks: Vec<PlaybookDoc> = shipped::all().map(PlaybookDoc::read).collect();
         playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
-        Reference { modules, playbooks }
+        FullReference { modules, playbooks }
     }
 
     /// Returns the verbs of all modules.
-    pub(crate) fn verbs(&self) -> impl Iterator<Item = &Verb> {
+    pub(crate) fn verbs(&self) -> impl Iterator<Item = &VerbDoc> {
         self.modules.iter().flat_map(|module| &module.verbs)
     }
 }
@@ -171,13 +171,13 @@ impl Loader for Shipped<'_> {
 impl Module {
     fn read(name: &'static str, text: &'static str) -> Module {
         let checked = dsl::check_module(name, &Shipped(""), stdlib::PRELUDE);
-        let verbs = checked.tasks.iter().map(|task| Verb::of(task, name, text, &checked)).collect();
+        let verbs = checked.tasks.iter().map(|task| VerbDoc::of(task, name, text, &checked)).collect();
         Module { name, about: head(text), text, verbs }
     }
 }
 
-impl Verb {
-    fn of(task: &program::Task, module: &str, text: &str, checked: &dsl::CheckedModule) -> Verb {
+impl VerbDoc {
+    fn of(task: &program::Task, module: &str, text: &str, checked: &dsl::CheckedModule) -> VerbDoc {
         let native = matches!(task.body, TaskBody::Native);
         let start = text[..task.span.start as usize].rfind('\n').map_or(0, |at| at + 1);
         let mut lines = text[start..].lines();
@@ -191,7 +191,7 @@ impl Verb {
             default: p.default.as_ref().map(|d| default(value_of(d, &checked.settings), &checked.sources)),
             doc: String::new(),
         };
-        Verb {
+        VerbDoc {
             v: VERSION,
             kind: "verb".to_string(),
             name: task.name.clone(),
@@ -211,15 +211,15 @@ impl Verb {
     }
 }
 
-impl Playbook {
-    fn read(playbook: shipped::Shipped) -> Playbook {
+impl PlaybookDoc {
+    fn read(playbook: shipped::Shipped) -> PlaybookDoc {
         let name = playbook.path().trim_end_matches(".kup").to_string();
         let checked = compile::check(Path::new(&playbook.path()), playbook.text, &[]);
-        Playbook { doc: head(playbook.text), text: playbook.text, ..Playbook::of(name, &checked) }
+        PlaybookDoc { doc: head(playbook.text), text: playbook.text, ..PlaybookDoc::of(name, &checked) }
     }
 
     /// Returns the title, the parameters and the settings of any playbook.
-    pub(crate) fn of(name: String, checked: &dsl::Checked) -> Playbook {
+    pub(crate) fn of(name: String, checked: &dsl::CheckedProgram) -> PlaybookDoc {
         let program = checked.program.as_ref();
         let param = |p: &program::Param| Param {
             shown_name: p.shown_name().to_string(),
@@ -236,7 +236,7 @@ impl Playbook {
         let rank =
             |param: &program::Param| USUAL.iter().position(|name| *name == param.name).unwrap_or(USUAL.len());
         params.sort_by_key(|param| is_shipped(param).then(|| rank(param)));
-        Playbook {
+        PlaybookDoc {
             v: VERSION,
             kind: "playbook".to_string(),
             name,
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn every_shipped_verb_has_a_doc_a_header_and_what_it_takes() {
-        let reference = Reference::shipped();
+        let reference = FullReference::shipped();
         assert!(reference.verbs().count() > 25);
         for verb in reference.verbs() {
             assert!(verb.first_sentence().len() > 10, "{}", verb.name);
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn every_shipped_playbook_has_a_title_and_parameters_with_their_comments() {
-        let reference = Reference::shipped();
+        let reference = FullReference::shipped();
         for playbook in &reference.playbooks {
             assert!(!playbook.title.is_empty() && !playbook.doc.is_empty(), "{}", playbook.name);
             assert!(playbook.params.iter().all(|p| !p.doc.is_empty()), "{}", playbook.name);

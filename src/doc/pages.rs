@@ -9,7 +9,7 @@ use super::links::resolved;
 
 /// A page, or one of its sections.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Page {
+pub(crate) struct ManualPage {
     /// The name that users pass to `kup doc`: the file name without `.md`.
     pub(crate) name: &'static str,
     /// The path in the repository. The links of the page start at its folder.
@@ -19,15 +19,15 @@ pub(crate) struct Page {
 }
 
 /// A group of pages in the table of contents.
-pub(crate) struct Group {
+pub(crate) struct PageGroup {
     pub(crate) title: &'static str,
     /// Each page, with a few words about its use.
-    pub(crate) pages: Vec<(&'static Page, &'static str)>,
+    pub(crate) pages: Vec<(&'static ManualPage, &'static str)>,
 }
 
 macro_rules! docs {
     ($($name:literal)*) => {
-        &[$(Page {
+        &[$(ManualPage {
             name: $name,
             path: concat!("docs/", $name, ".md"),
             text: include_str!(concat!("../../docs/", $name, ".md")),
@@ -36,15 +36,15 @@ macro_rules! docs {
 }
 
 /// All pages in `docs`, except the table of contents. Add new pages here and to that table.
-static PAGES: &[Page] = docs![
+static PAGES: &[ManualPage] = docs![
     "air-gap" "automation" "commands" "customize" "drains" "findings" "getting-started" "how-it-works" "json"
     "maintain" "managed" "measurements" "monitoring" "production" "requirements" "roll-back" "runtime"
     "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.
-static LANGUAGE: Page =
-    Page { name: "language", path: "dsl/reference.md", text: include_str!("language.md") };
+static LANGUAGE: ManualPage =
+    ManualPage { name: "language", path: "dsl/reference.md", text: include_str!("language.md") };
 
 /// Other names of pages and sections, each with its target: `PAGE` or `PAGE#ANCHOR`.
 static OTHER_NAMES: LazyLock<BTreeMap<String, String>> =
@@ -54,17 +54,17 @@ static OTHER_NAMES: LazyLock<BTreeMap<String, String>> =
 const TABLE: (&str, &str) = ("docs/README.md", include_str!("../../docs/README.md"));
 
 /// Returns all pages.
-pub(crate) fn all() -> impl Iterator<Item = &'static Page> {
+pub(crate) fn all() -> impl Iterator<Item = &'static ManualPage> {
     std::iter::once(&LANGUAGE).chain(PAGES)
 }
 
 /// Returns the pages as the table sorts them. It has a main heading for each group, and rows such as
 /// `| [Roll back](roll-back.md) | undo an upgrade |`.
-pub(crate) fn groups() -> Vec<Group> {
-    let mut groups: Vec<Group> = Vec::new();
+pub(crate) fn groups() -> Vec<PageGroup> {
+    let mut groups: Vec<PageGroup> = Vec::new();
     for line in TABLE.1.lines() {
         if let Some(title) = line.strip_prefix("## ") {
-            groups.push(Group { title, pages: Vec::new() });
+            groups.push(PageGroup { title, pages: Vec::new() });
         } else if let Some((_, row)) = line.strip_prefix("| [").and_then(|row| row.split_once("]("))
             && let Some((link, about)) = row.split_once(") | ")
             && let Some(group) = groups.last_mut()
@@ -78,21 +78,21 @@ pub(crate) fn groups() -> Vec<Group> {
 }
 
 /// Finds a page by its name or its path: `roll-back`, `roll-back.md` or `docs/roll-back.md`.
-pub(crate) fn find(topic: &str) -> Option<&'static Page> {
+pub(crate) fn find(topic: &str) -> Option<&'static ManualPage> {
     all().find(|page| is_named(page.name, topic) || page.path == topic)
 }
 
 /// Returns the other names, each with its page or section.
-pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, Page)> {
+pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, ManualPage)> {
     OTHER_NAMES.iter().filter_map(|(other, target)| Some((other.as_str(), look_up(target)?)))
 }
 
 /// Finds a page or a section by one of its other names, in the same forms as [`find`]. The `guides/` of a name is optional.
-pub(crate) fn find_by_other_name(topic: &str) -> Option<Page> {
+pub(crate) fn find_by_other_name(topic: &str) -> Option<ManualPage> {
     OTHER_NAMES.iter().find(|(other, _)| is_named(other, topic)).and_then(|(_, target)| look_up(target))
 }
 
-fn look_up(target: &str) -> Option<Page> {
+fn look_up(target: &str) -> Option<ManualPage> {
     match target.split_once('#') {
         Some((name, anchor)) => find(name)?.section(anchor),
         None => find(target).copied(),
@@ -106,7 +106,7 @@ fn is_named(name: &str, topic: &str) -> bool {
 }
 
 /// Returns the smallest section of "How an upgrade works" that defines a word. Such a word is bold there.
-pub(crate) fn definition(word: &str) -> Option<Page> {
+pub(crate) fn definition(word: &str) -> Option<ManualPage> {
     let word = word.to_lowercase();
     let forms = [word.as_str(), word.strip_suffix('s').unwrap_or(&word)].map(|form| format!("**{form}**"));
     let mut sections = find("how-it-works")?.sections();
@@ -115,7 +115,7 @@ pub(crate) fn definition(word: &str) -> Option<Page> {
 }
 
 /// Returns the section of the reference about a command, such as `fleet apply`.
-pub(crate) fn command(name: &str) -> Option<Page> {
+pub(crate) fn command(name: &str) -> Option<ManualPage> {
     let title = format!("kup {}", name.strip_prefix("kup ").unwrap_or(name));
     find("commands")?.sections().into_iter().find(|section| section.title() == title)
 }
@@ -126,9 +126,9 @@ pub(super) fn anchor(heading: &str) -> String {
     kept.collect::<String>().to_lowercase().replace(' ', "-")
 }
 
-impl Page {
+impl ManualPage {
     /// Returns each section below the title, with its subsections. A subsection also follows its parent on its own.
-    fn sections(&self) -> Vec<Page> {
+    fn sections(&self) -> Vec<ManualPage> {
         // A line of a code block can also start with `##`.
         let mut headings = Vec::new();
         for (event, range) in Parser::new(self.text).into_offset_iter() {
@@ -143,12 +143,12 @@ impl Page {
         for (i, &(level, start)) in headings.iter().enumerate() {
             let next = headings[i + 1..].iter().find(|(other, _)| *other <= level);
             let end = next.map_or(self.text.len(), |(_, start)| *start);
-            sections.push(Page { text: &self.text[start..end], ..*self });
+            sections.push(ManualPage { text: &self.text[start..end], ..*self });
         }
         sections
     }
 
-    fn section(&self, wanted: &str) -> Option<Page> {
+    fn section(&self, wanted: &str) -> Option<ManualPage> {
         self.sections().into_iter().find(|section| anchor(section.title()) == wanted)
     }
 
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn a_section_includes_its_subsections_and_its_code() {
         let text = "# T\n\n## A `b`\n\n```kup\n## comment\n```\n\n### C\n\nc\n\n## D\n\nd\n";
-        let page = Page { name: "x", path: "docs/x.md", text };
+        let page = ManualPage { name: "x", path: "docs/x.md", text };
         let section = |anchor: &str| page.section(anchor).map(|section| section.text);
 
         assert_eq!(section("a-b"), Some("## A `b`\n\n```kup\n## comment\n```\n\n### C\n\nc\n\n"));

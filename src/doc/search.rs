@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use super::code_block;
-use super::pages::{self, Page};
+use super::pages::{self, ManualPage};
 
 /// A match in a heading counts as much as so many in the text, because the whole section is about it.
 const HEADING_WEIGHT: usize = 5;
@@ -19,7 +19,7 @@ const WORDS_BEFORE: usize = 5;
 
 /// A page that has the searched words.
 pub(crate) struct Hit<'p> {
-    pub(crate) page: &'p Page,
+    pub(crate) page: &'p ManualPage,
     /// The heading of its best section.
     pub(crate) heading: String,
     /// A few words from this section.
@@ -36,7 +36,7 @@ struct Section {
 }
 
 /// Returns the pages that have all words of a query in one heading or paragraph, the best page first.
-pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p Page>, query: &str) -> Vec<Hit<'p>> {
+pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p ManualPage>, query: &str) -> Vec<Hit<'p>> {
     let query = query.to_lowercase();
     let terms: Vec<&str> = query.split_whitespace().collect();
     if terms.is_empty() {
@@ -56,7 +56,7 @@ pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p Page>, query: &str) -> 
     hits
 }
 
-fn hit<'p>(page: &'p Page, terms: &[&str]) -> Option<Hit<'p>> {
+fn hit<'p>(page: &'p ManualPage, terms: &[&str]) -> Option<Hit<'p>> {
     let sections = sections(page.text);
     let scores: Vec<usize> = sections.iter().map(|section| section.score(terms)).collect();
     let (best, _) = sections.iter().zip(&scores).min_by_key(|(_, score)| Reverse(**score))?;
@@ -151,7 +151,7 @@ mod tests {
                 "# Rules\n\n## A PDB\n\nIt limits a drain.\n\n| key | use |\n| --- | --- |\n| `min` | the least |\n",
             ),
         ];
-        let pages = pages.map(|(name, text)| Page { name, path: "", text });
+        let pages = pages.map(|(name, text)| ManualPage { name, path: "", text });
         let hits = search(pages.iter(), query);
         hits.iter().map(|hit| format!("{} / {} / {}", hit.page.name, hit.heading, hit.excerpt)).collect()
     }

@@ -10,7 +10,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 use super::links::target;
 use super::pages::anchor;
 use super::paint::painted;
-use super::{Module, Param, Playbook, Reference, Verb, code_block, pages};
+use super::{FullReference, Module, Param, PlaybookDoc, VerbDoc, code_block, pages};
 use crate::html::{ENTITIES, escaped};
 
 const SEARCH: &str = include_str!("search.js");
@@ -36,7 +36,7 @@ struct HtmlPage {
 }
 
 /// Returns the name and the content of each file.
-pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
+pub(crate) fn files(reference: &FullReference) -> Vec<(String, String)> {
     let page = |file: String, title: &str, body: String| HtmlPage { file, title: escaped(title), body };
     let mut all = Vec::new();
     all.extend(pages::all().map(|one| page(file_of(one.name), one.title(), markdown(one.text, one.path))));
@@ -55,12 +55,12 @@ pub(crate) fn files(reference: &Reference) -> Vec<(String, String)> {
 }
 
 /// Returns a page that sends the browser to another one.
-fn redirect(to: &pages::Page) -> String {
+fn redirect(to: &pages::ManualPage) -> String {
     format!(include_str!("redirect.html"), file = address(to), title = escaped(to.title()))
 }
 
 /// Returns the link to a page or a section.
-fn address(page: &pages::Page) -> String {
+fn address(page: &pages::ManualPage) -> String {
     let file = file_of(page.name);
     if page.is_section() { format!("{file}#{}", anchor(page.title())) } else { file }
 }
@@ -70,8 +70,8 @@ type Contents = Vec<(&'static str, Vec<(String, &'static str, &'static str)>)>;
 
 /// Returns the pages that the menu and the start page list.
 fn contents() -> Contents {
-    let entry = |(page, about): (&pages::Page, _)| (file_of(page.name), page.title(), about);
-    let of_group = |group: pages::Group| (group.title, group.pages.into_iter().map(entry).collect());
+    let entry = |(page, about): (&pages::ManualPage, _)| (file_of(page.name), page.title(), about);
+    let of_group = |group: pages::PageGroup| (group.title, group.pages.into_iter().map(entry).collect());
     let lists = LISTS.map(|(file, title, about)| (file.to_string(), title, about));
     pages::groups().into_iter().map(of_group).chain([("Playbook reference", lists.into())]).collect()
 }
@@ -87,7 +87,7 @@ pub(super) fn playbook_file(name: &str) -> String {
 }
 
 /// Returns the link to a verb.
-fn link_to(verb: &Verb) -> String {
+fn link_to(verb: &VerbDoc) -> String {
     format!("{}#{}", file_of(&verb.module), anchor(&verb.name))
 }
 
@@ -198,11 +198,11 @@ fn start(all: &[HtmlPage], contents: &Contents) -> String {
     out + &format!("</ul>\n<script>\n{SEARCH}</script>\n")
 }
 
-fn playbooks(reference: &Reference) -> String {
+fn playbooks(reference: &FullReference) -> String {
     list(reference.playbooks.iter().map(|one| row(&playbook_file(&one.name), &one.name, &one.title)))
 }
 
-fn verbs(reference: &Reference) -> String {
+fn verbs(reference: &FullReference) -> String {
     let module = |module: &Module| {
         let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
         let about =
@@ -243,7 +243,7 @@ fn code(text: &str) -> String {
     format!("<pre>{}</pre>\n", painted(text))
 }
 
-fn verb(verb: &Verb) -> String {
+fn verb(verb: &VerbDoc) -> String {
     let link = format!(
         "<a href=\"#{}\"><code>{}</code></a>",
         anchor(&verb.name),
@@ -270,7 +270,7 @@ fn params(params: &[Param], with_doc: bool) -> String {
     out + "</table></div>\n"
 }
 
-fn playbook(playbook: &Playbook) -> String {
+fn playbook(playbook: &PlaybookDoc) -> String {
     let lead = format!("<p class=lead>{}</p>\n", escaped(&playbook.title));
     let out = heading(1, &playbook.name, &playbook.name) + &lead + &markdown(&about(&playbook.doc), "");
     out + &params(&playbook.params, true) + "<h2>Source</h2>\n" + &code(playbook.text.trim_end())
@@ -382,7 +382,7 @@ mod tests {
 
     #[test]
     fn every_verb_playbook_word_and_code_has_its_place_and_every_link_leads_somewhere() {
-        let reference = Reference::shipped();
+        let reference = FullReference::shipped();
         let files = files(&reference);
         let mut places = BTreeSet::new();
         for (name, html) in &files {
@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn a_page_asks_nobody_for_anything() {
-        for (name, html) in files(&Reference::shipped()) {
+        for (name, html) in files(&FullReference::shipped()) {
             for mark in ["src=", "@import", "url(", "<link", "fetch(", "XMLHttp", "<iframe"] {
                 assert!(!html.contains(mark), "{name} has `{mark}`");
             }
@@ -464,7 +464,7 @@ mod tests {
             (true, "b", "B c".to_string(), " b c two w3".to_string()),
         ];
         assert_eq!(found, expected);
-        let files = files(&Reference::shipped());
+        let files = files(&FullReference::shipped());
         let (_, start) = files.iter().find(|(name, _)| name == "index.html").unwrap();
         for place in [
             "std-node.html#drain",

@@ -6,7 +6,7 @@ use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
 use super::code_block;
 use super::links::target;
-use super::pages::Page;
+use super::pages::ManualPage;
 use super::paint::colored;
 use crate::layout::{padded, prose_rows, width_of};
 use crate::style::{BOLD, CYAN, DIM, RESET};
@@ -30,7 +30,7 @@ pub(crate) fn width() -> usize {
 }
 
 /// Formats a page. Only lines of code, and tables with very long words, can be longer than `width`.
-pub(crate) fn formatted(page: &Page, width: usize) -> String {
+pub(crate) fn formatted(page: &ManualPage, width: usize) -> String {
     let mut writer = Writer { path: page.path, width, indent: INDENT, ..Writer::default() };
     let mut events = Parser::new_ext(page.text, Options::ENABLE_TABLES);
     while let Some(event) = events.next() {
@@ -266,7 +266,7 @@ mod tests {
 
     /// Returns the text without its colors.
     fn shown(text: &'static str, width: usize) -> String {
-        let page = Page { name: "x", path: "docs/x.md", text };
+        let page = ManualPage { name: "x", path: "docs/x.md", text };
         anstream::adapter::strip_str(&formatted(&page, width)).to_string()
     }
 

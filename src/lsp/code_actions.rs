@@ -8,7 +8,7 @@ use ls_types::{
     CodeAction, CodeActionKind, CodeActionParams, DocumentFormattingParams, TextEdit, WorkspaceEdit,
 };
 use operations::one_line;
-use operations::playbook::compile::Files;
+use operations::playbook::compile::PlaybookFiles;
 use operations::playbook::fix::fix;
 
 use super::diagnostic::diagnostic;
@@ -63,7 +63,8 @@ impl Workspace {
         let others = self.files(&path);
         let check = |text: &str| {
             let unsaved = |of: &str| if of == path { Some(text.to_string()) } else { others.load(of).ok() };
-            let files = Files { unsaved, libraries: &[], extensions: &[], project: Default::default() };
+            let files =
+                PlaybookFiles { unsaved, libraries: &[], extensions: &[], project: Default::default() };
             dsl::check_any(&path, &files, stdlib::PRELUDE)
         };
         fix(document.text().to_string(), check).text

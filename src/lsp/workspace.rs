@@ -12,7 +12,7 @@ use ls_types::{
 };
 use operations::package::Project;
 use operations::plan::example_clusters;
-use operations::playbook::compile::Files;
+use operations::playbook::compile::PlaybookFiles;
 
 use super::diagnostic::diagnostic;
 use super::document::Document;
@@ -42,7 +42,7 @@ pub(crate) struct Workspace {
 /// Returns the loader for the open documents and all files, with the packages of the file `root`.
 fn files<'o>(open: &'o BTreeMap<String, Document>, root: &str) -> impl Loader + use<'o> {
     let project = Project::of(root.as_ref()).unwrap_or_default();
-    Files {
+    PlaybookFiles {
         unsaved: move |path: &str| Some(open.get(path)?.text().to_string()),
         libraries: &[],
         extensions: &[],

@@ -16,8 +16,8 @@ use operations::record::node_progress::{self, NodeProgress, NodeState};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, first_of, took};
 
-use super::Snapshot;
-use super::harm::{harm_sentences, health_sentence};
+use super::RunSnapshot;
+use super::downtime::{downtime_sentences, health_sentence};
 use crate::style::{BOLD, GREEN, RED, RESET, YELLOW};
 
 /// The kubelet that a run has given to some nodes.
@@ -31,7 +31,7 @@ struct NewKubelet {
 }
 
 /// Returns the result of a run, or its state. `left` is the estimated time until its end.
-pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
+pub(crate) fn headline(run: &RunSnapshot<'_>, left: Option<u64>) -> String {
     let saved = run.saved;
     let time = took(if saved.is_stopped() { saved.summary().end } else { run.now });
     let (color, text) = match saved.state().mode {
@@ -188,14 +188,14 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
 /// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real. `past` says when
 /// its measurements ended, unless they are current.
 pub(crate) fn effects(saved: &RunRecord, past: Option<&str>) -> Vec<String> {
-    let mut sentences = harm_sentences(saved.summary(), saved.is_over(), past);
+    let mut sentences = downtime_sentences(saved.summary(), saved.is_over(), past);
     sentences.extend(caveats(saved));
     sentences
 }
 
 /// Returns the result of a run for a log. The list of measurements that follows it says what was down.
 pub(crate) fn log_paragraph(saved: &RunRecord) -> String {
-    let mut sentences = vec![headline(&Snapshot::stopped(saved), None)];
+    let mut sentences = vec![headline(&RunSnapshot::stopped(saved), None)];
     sentences.extend(health_sentence(saved.summary(), saved.is_over(), None));
     sentences.extend(caveats(saved));
     sentences.join(" ")

@@ -1,6 +1,6 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::StepId;
 use engine::problem::Failure;
 use engine::scheduler::{Scheduler, StepState};
@@ -10,9 +10,9 @@ use operations::record::run_record::RunRecord;
 use operations::record::summary::{Activity, Attempt, FailedAttempt, RunSummary};
 use operations::wording::{first_of, step_label, took, without_node};
 use operations::{one_line, printable};
-use stdlib::host::cause;
+use stdlib::host::log_cause;
 
-use super::parts::Parts;
+use super::row_steps::Parts;
 use super::rows::Rows;
 use crate::layout::Layout;
 use crate::style::{CYAN, DIM, RED, RESET};
@@ -72,7 +72,7 @@ impl FailureRows<'_> {
         let mut lines = vec![self.title(step, failed, "")];
 
         // The last cause is the root of the failure, so it stands out.
-        let chain = cause::chain(&failed.failure);
+        let chain = log_cause::chain(&failed.failure);
         let causes = chain.parts();
         let room = if self.has_output { usize::MAX } else { MOST_ROWS_OF_CAUSE * self.rows.text_width() };
         for (index, cause) in causes.iter().enumerate() {
@@ -85,7 +85,7 @@ impl FailureRows<'_> {
         // kup knows the decisive line of its own tools, but not that of a user's command.
         let output: Vec<&str> =
             failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
-        let is_custom = matches!(self.scheduler.plan().step(step).kind, Kind::Command | Kind::Query);
+        let is_custom = matches!(self.scheduler.plan().step(step).kind, VerbKind::Command | VerbKind::Query);
         let shown = if self.has_output {
             output.len()
         } else if is_custom && output.len() > 1 {
@@ -166,7 +166,7 @@ pub(crate) fn all_failures(saved: &RunRecord) -> Vec<String> {
 
 /// Returns the last cause of a failure, which is the one to fix.
 pub(crate) fn root_cause(failure: &Failure) -> String {
-    cause::chain(failure).parts().last().copied().unwrap_or_default().to_string()
+    log_cause::chain(failure).parts().last().copied().unwrap_or_default().to_string()
 }
 
 /// Says what has become of a failed step.
@@ -195,7 +195,7 @@ fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &Faile
 fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &str) -> Vec<String> {
     let how = how(saved.scheduler(), saved.summary(), step, failed);
     let name = one_line(&step_name(saved.plan(), step));
-    let chain = cause::chain(&failed.failure);
+    let chain = log_cause::chain(&failed.failure);
     let last = format!("<- {}", root_cause(&failed.failure));
 
     // The last cause gets its own line, so that a reader finds it.

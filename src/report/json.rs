@@ -7,16 +7,16 @@ use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Value;
 use engine::law::{self, Violation};
-use engine::plan::{Attachment, OwnValue, Plan, Step, StepId, Undo, Work};
+use engine::plan::{OwnValue, Plan, PlanAttachment, Step, StepId, Undo, Work};
 use engine::problem::Failure;
 use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::plan::review::PlanReview;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::timetable::Timetable;
-use operations::plan::verdict::Reason;
-use operations::playbook::fix::Change;
-use operations::playbook::position::{Place, place};
+use operations::plan::verdict::VerdictReason;
+use operations::playbook::fix::AppliedFix;
+use operations::playbook::position::{SourcePosition, place};
 use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, Danger, DrainForecast, Impact};
@@ -77,7 +77,8 @@ struct PlanLine {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<operations::package::tables::TableLine>,
     /// The nodes that the run leaves out.
-    left_out: Vec<String>,
+    #[serde(rename = "left_out")]
+    excluded: Vec<String>,
     /// The only nodes for which an `each` has lanes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     only: Vec<String>,
@@ -90,7 +91,7 @@ struct PlanLine {
     verdict: String,
     /// The warnings, the most urgent one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<Reason>,
+    warnings: Vec<VerdictReason>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
     /// How long the run will take, if it changes something.
@@ -99,9 +100,9 @@ struct PlanLine {
     /// The second part of the value for `--plan`, if the plan drains nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forecast: Option<String>,
-    /// The applications that lose pods, the worst one first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    applications: Vec<Impact>,
+    /// The workloads that lose pods, the worst one first.
+    #[serde(rename = "applications", default, skip_serializing_if = "Vec::is_empty")]
+    workloads: Vec<Impact>,
     /// The pauses and the losses of data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dangers: Vec<Danger>,
@@ -191,7 +192,7 @@ struct ViolationLine {
     schedule: Vec<String>,
     hint: String,
     #[serde(flatten)]
-    place: Place,
+    place: SourcePosition,
 }
 
 /// A law that the playbook lifts with `allow`.
@@ -219,7 +220,7 @@ struct AttachmentLine {
     values: Vec<OwnValue>,
 }
 
-fn attachment_line(Attachment { place, text, matches, values, .. }: &Attachment) -> AttachmentLine {
+fn attachment_line(PlanAttachment { place, text, matches, values, .. }: &PlanAttachment) -> AttachmentLine {
     AttachmentLine { place: place.clone(), text: text.clone(), matches: *matches, values: values.clone() }
 }
 
@@ -279,7 +280,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         allowed,
         unjudged: law::unjudged(plan).iter().map(|id| unjudged_line(sources, plan.step(*id))).collect(),
         tables: stdlib::tables::Tables::in_use().newer.values().map(Into::into).collect(),
-        left_out: session.inventory.excluded.clone(),
+        excluded: session.inventory.excluded.clone(),
         only: session.inventory.only.clone(),
         questions,
         windows,
@@ -288,7 +289,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         notes: verdict.notes(|_| true),
         estimate: review.forecast.times.as_ref().map(EstimateLine::from),
         forecast: Reviewed::of(review).map(|forecast| forecast.to_string()),
-        applications: review.forecast.drains.applications.clone(),
+        workloads: review.forecast.drains.workloads.clone(),
         dangers: review.forecast.drains.dangers.clone(),
         drains: review
             .forecast
@@ -355,7 +356,7 @@ fn violation_line(plan: &Plan, sources: &Sources, violation: &Violation) -> Viol
 }
 
 fn unjudged_line(sources: &Sources, step: &Step) -> UnjudgedLine {
-    let Place { file, line, .. } = place(sources, step.span);
+    let SourcePosition { file, line, .. } = place(sources, step.span);
     UnjudgedLine { step: step.key.clone(), file, line }
 }
 
@@ -443,7 +444,7 @@ pub(crate) fn diagnostics_line(
     file: &str,
     sources: &Sources,
     found: &[Diagnostic],
-    fixed: &[Change],
+    fixed: &[AppliedFix],
 ) -> String {
     let diagnostics = found.iter().map(|diagnostic| finding(sources, diagnostic)).collect();
     let fixed = fixed.iter().map(fixed_place).collect();
@@ -477,7 +478,7 @@ fn patch_place(sources: &Sources, patch: &Patch) -> PatchPlace {
     }
 }
 
-fn fixed_place(change: &Change) -> FixedPlace {
+fn fixed_place(change: &AppliedFix) -> FixedPlace {
     FixedPlace {
         code: change.code.to_string(),
         line: change.place.line,
@@ -564,7 +565,7 @@ pub(crate) fn line<T: Serialize>(object: &T) -> String {
 mod tests {
 
     use super::*;
-    use crate::doc::{PageLine, Playbook, Verb, Word};
+    use crate::doc::{PageLine, PlaybookDoc, VerbDoc, WordDoc};
     use crate::report::rehearsal::Summary;
     use crate::report::status::{StatusLine, WhyLine};
 
@@ -580,11 +581,11 @@ mod tests {
                 "plan" => line(&serde_json::from_str::<Typed<PlanLine>>(example).unwrap()),
                 "checked" => line(&serde_json::from_str::<Typed<CheckedLine>>(example).unwrap()),
                 "tested" => line(&serde_json::from_str::<Typed<TestedLine>>(example).unwrap()),
-                "verb" => line(&serde_json::from_str::<Verb>(example).unwrap()),
-                "playbook" => line(&serde_json::from_str::<Playbook>(example).unwrap()),
-                "word" => line(&serde_json::from_str::<Word>(example).unwrap()),
+                "verb" => line(&serde_json::from_str::<VerbDoc>(example).unwrap()),
+                "playbook" => line(&serde_json::from_str::<PlaybookDoc>(example).unwrap()),
+                "word" => line(&serde_json::from_str::<WordDoc>(example).unwrap()),
                 "page" => line(&serde_json::from_str::<PageLine>(example).unwrap()),
-                "log" => line(&serde_json::from_str::<Typed<runtime::logs::Entry>>(example).unwrap()),
+                "log" => line(&serde_json::from_str::<Typed<runtime::logs::LogEntry>>(example).unwrap()),
                 "why" => line(&serde_json::from_str::<Typed<WhyLine>>(example).unwrap()),
                 "status" => line(&serde_json::from_str::<Typed<StatusLine>>(example).unwrap()),
                 "rehearsal" => line(&serde_json::from_str::<Typed<Summary>>(example).unwrap()),

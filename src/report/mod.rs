@@ -4,22 +4,22 @@ mod annotation;
 pub(crate) mod cluster_state;
 pub(crate) mod diagnostics;
 pub(crate) mod downloads;
+mod downtime;
 pub(crate) mod ending;
 mod failures;
 mod finding;
 pub(crate) mod fleet_metrics;
-mod harm;
 mod json;
 mod json_events;
 pub(crate) mod logs;
 mod node_lines;
 pub(crate) mod package_plans;
 mod page;
-pub(crate) mod parts;
 pub(crate) mod plan;
 mod pools;
 pub(crate) mod rehearsal;
 mod results;
+pub(crate) mod row_steps;
 pub(crate) mod rows;
 mod snapshot;
 mod status;
@@ -35,16 +35,16 @@ use operations::one_line;
 use operations::record::run_record::RunRecord;
 
 pub(crate) use self::annotation::annotations;
+pub(crate) use self::downtime::{downtime_lines, downtime_now};
 pub(crate) use self::failures::{all_failures, failure_rows, last_failures, root_cause};
-pub(crate) use self::harm::{harm_lines, harm_now};
 pub(crate) use self::json::{
     EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };
 pub(crate) use self::node_lines::{node_lines, warning_lines};
 pub(crate) use self::page::{Live, page};
-pub(crate) use self::pools::Pools;
+pub(crate) use self::pools::NodesByPool;
 pub(crate) use self::results::name_of_gate;
-pub(crate) use self::snapshot::Snapshot;
+pub(crate) use self::snapshot::RunSnapshot;
 pub(crate) use self::status::{status_line, why_line};
 pub(crate) use self::text::{open_waits, stamp};
 pub(crate) use self::traffic::traffic_warnings;
@@ -52,7 +52,7 @@ use crate::layout::Layout;
 use crate::style::{RESET, Style, YELLOW};
 
 /// Converts events to lines of text for stdout.
-pub(crate) trait Report {
+pub(crate) trait EventPrinter {
     /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds, and
     /// `time` is the clock time, if the run has one. An empty string means that nothing is printed.
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String;
@@ -62,7 +62,7 @@ pub(crate) trait Report {
 }
 
 /// Returns the reporter that shows only the results of a run.
-pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn Report + Send> {
+pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn EventPrinter + Send> {
     Box::new(results::Results::new(saved))
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn reporter(
     is_verbose: bool,
     saved: &RunRecord,
     is_replay: bool,
-) -> Box<dyn Report + Send> {
+) -> Box<dyn EventPrinter + Send> {
     match style {
         Style::Human => Box::new(text::Text::terminal(is_replay).with_commands(is_verbose)),
         Style::Plain => Box::new(text::Text::log(saved.exceptions()).with_commands(is_verbose)),

@@ -1,10 +1,10 @@
-//! The lines about the culprits of a run, about nodes that have left the cluster, about nodes, static pods and steps that a run has not returned to a normal
+//! The lines about the root causes of a run, about nodes that have left the cluster, about nodes, static pods and steps that a run has not returned to a normal
 //! state, and about steps with an unknown outcome or with warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dsl::program::ArgumentRole;
 use dsl::program::Effect;
-use dsl::program::Role;
 use dsl::value::Value;
 use engine::component::versioned;
 use engine::event::Outcome;
@@ -13,8 +13,8 @@ use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
-use operations::plan::way_back;
-use operations::record::culprits;
+use operations::plan::rollback_options;
+use operations::record::root_causes;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::RunSummary;
 use operations::wording::{count, first_of};
@@ -45,7 +45,7 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
 /// Describes what the playbook has switched off, and how to switch it on again. Nodes with the same commands share a line.
 pub(super) fn switched_off(scheduler: &Scheduler) -> Vec<String> {
     let plan = scheduler.plan();
-    let command = |id| plan.step(id).text_arg(Role::Command).unwrap_or(&plan.step(id).text);
+    let command = |id| plan.step(id).text_arg(ArgumentRole::Command).unwrap_or(&plan.step(id).text);
     let mut groups: IndexMap<(&str, &str), BTreeSet<String>> = IndexMap::new();
     for (start, end) in scheduler.switched_off() {
         groups.entry((command(start), command(end))).or_default().extend(plan.step(end).node.clone());
@@ -61,8 +61,8 @@ pub(super) fn switched_off(scheduler: &Scheduler) -> Vec<String> {
 
 /// Returns the nodes that a drain has marked for load balancers and autoscalers, with the keys of their marks.
 pub(super) fn marks(saved: &RunRecord) -> IndexMap<String, Vec<String>> {
-    let notes = &saved.state().applications;
-    let mut marked = notes.left_out_marks.clone();
+    let notes = &saved.state().workloads;
+    let mut marked = notes.excluded_marks.clone();
     marked.retain(|node, _| saved.summary().cordoned.contains(node));
     for (node, note) in notes.nodes.iter().filter(|(_, note)| !note.is_back) {
         marked.entry(node.clone()).or_default().extend(note.marks.iter().cloned());
@@ -79,12 +79,12 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let summary = saved.summary();
     let left = not_rolled_back(scheduler, summary);
 
-    let downgrade = way_back::after_regression(saved);
+    let downgrade = rollback_options::after_regression(saved);
     let label = match downgrade.as_ref().and_then(|phase| phase.permissions.as_ref()) {
         Some(permissions) => format!("to downgrade, and {permissions}"),
         None => "to downgrade".to_string(),
     };
-    let mut lines = culprits::lines(saved);
+    let mut lines = root_causes::lines(saved);
     lines.extend(downgrade.and_then(|phase| Some((label.as_str(), phase.command?))));
     lines.extend([
         ("left the cluster", names(&summary.gone)),
@@ -186,7 +186,7 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
     for (text, nodes) in nodes_of {
         lines.push(one_line(&format!("{} {text}", nodes.join(", "))));
     }
-    for (node, id) in saved.scheduler().changes_for_left_out_nodes() {
+    for (node, id) in saved.scheduler().changes_for_excluded_nodes() {
         let step = &saved.plan().step(id).text;
         lines.push(one_line(&format!("{node} is excluded, but the change made by `{step}` remains")));
     }
@@ -407,6 +407,6 @@ fn out_of_rotation(scheduler: &Scheduler) -> String {
 
 /// Returns the static pods that a step names.
 fn static_pods(step: &Step) -> BTreeSet<&str> {
-    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return BTreeSet::new() };
+    let Some(Value::List(pods)) = step.arg(ArgumentRole::StaticPods) else { return BTreeSet::new() };
     pods.iter().filter_map(Value::as_text).collect()
 }

@@ -12,7 +12,7 @@ use operations::diff::diff;
 use operations::digest::digest;
 use operations::files::loader::{self, PLAYBOOK};
 use operations::files::paths::short;
-use operations::package::change::Change;
+use operations::package::change::ProjectChange;
 use operations::package::{Project, root_of};
 use operations::plan::example_clusters::{self, Example};
 use operations::playbook::compile::{self, own_digest};
@@ -24,13 +24,13 @@ use crate::report::diagnostics::draw;
 struct Side<'p> {
     project: &'p Project,
     file: &'p Path,
-    checked: dsl::Checked,
+    checked: dsl::CheckedProgram,
     /// Its mistakes, and the laws that it breaks.
     errors: Vec<Diagnostic>,
 }
 
 /// Returns a text for each file that the change affects. `libraries` are the folders of `--path`.
-pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<String>> {
+pub(crate) fn compare(change: &ProjectChange, libraries: &[PathBuf]) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for file in loader::playbooks(&change.old.root)?.into_iter().map(short) {
         let is_removed = change.new.package_of(&file).is_some() && !change.new.locate(&file).exists();

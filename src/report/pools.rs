@@ -14,21 +14,21 @@ use crate::style::{RESET, YELLOW};
 const SHOWN: usize = 10;
 
 /// The states that most runs do not have. They share a column.
-const RARE: [NodeState; 4] = [NodeState::Failed, NodeState::LeftOut, NodeState::Lost, NodeState::RolledBack];
+const RARE: [NodeState; 4] = [NodeState::Failed, NodeState::Excluded, NodeState::Lost, NodeState::RolledBack];
 
 /// The nodes of a run.
-pub(crate) struct Pools(Vec<NodeProgress>);
+pub(crate) struct NodesByPool(Vec<NodeProgress>);
 
-impl Pools {
-    /// The headings of [`Pools::rows`].
+impl NodesByPool {
+    /// The headings of [`NodesByPool::rows`].
     pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "pending", "kubelets", ""];
 
-    /// The headings of [`Pools::problems`].
+    /// The headings of [`NodesByPool::problems`].
     pub(super) const PROBLEM_HEADS: [&str; 5] = ["node", "pool", "state", "kubelet", "problem"];
 
     /// Reads the nodes of a run.
-    pub(crate) fn of(saved: &RunRecord) -> Pools {
-        Pools(node_progress::of_run(saved))
+    pub(crate) fn of(saved: &RunRecord) -> NodesByPool {
+        NodesByPool(node_progress::of_run(saved))
     }
 
     /// Returns a text such as `30 of 43 done, 1 failed`; empty if the run has no steps on nodes.
@@ -115,13 +115,14 @@ impl Pools {
         if self.0.is_empty() {
             return Vec::new();
         }
-        let mut lines = vec![format!("\nnodes: {}", self.total()), indented(Pools::HEADS, &self.rows())];
+        let mut lines =
+            vec![format!("\nnodes: {}", self.total()), indented(NodesByPool::HEADS, &self.rows())];
 
         let problems = self.problems();
         let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
         if !shown.is_empty() {
             lines.push(format!("\n{YELLOW}nodes that need attention{RESET}:"));
-            lines.push(indented(Pools::PROBLEM_HEADS, shown));
+            lines.push(indented(NodesByPool::PROBLEM_HEADS, shown));
         }
         if !rest.is_empty() {
             lines.push(format!("  and {} more; see `kup report`", rest.len()));

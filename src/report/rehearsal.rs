@@ -7,7 +7,7 @@ use engine::plan;
 use operations::plan::estimate::about;
 use operations::plan::timetable::Timetable;
 use operations::record::run_record::millis;
-use operations::rehearsal::{End, Reason, Rehearsal};
+use operations::rehearsal::{End, Rehearsal, StopReason};
 use operations::wording::{took, without_node};
 use operations::{one_line, printable};
 use serde::{Deserialize, Serialize};
@@ -15,14 +15,14 @@ use sim::Shortage;
 use stdlib::drain_forecast::Impact;
 
 use crate::report::EstimateLine;
-use crate::report::plan::impact::application_lines;
+use crate::report::plan::impact::workload_lines;
 use crate::style::{GREEN, RED, RESET};
 
 /// How many reasons the text has. The JSON output has all of them.
 const SHOWN_REASONS: usize = 12;
 
-/// How many applications the forecast has.
-const SHOWN_APPLICATIONS: usize = 3;
+/// How many workloads the forecast has.
+const SHOWN_WORKLOADS: usize = 3;
 
 /// The maximum length of a reason, in characters.
 const MAX_REASON: usize = 110;
@@ -47,16 +47,16 @@ pub(crate) struct Summary {
     broken: Vec<Broken>,
     #[serde(skip_serializing_if = "Option::is_none")]
     worst_moment: Option<WorstMoment>,
-    /// The applications with several replicas that have lost their last ready one, each with the first seed of such a rehearsal.
+    /// The workloads with several replicas that have lost their last ready one, each with the first seed of such a rehearsal.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     lost_last_pod: BTreeMap<String, u64>,
     /// How long the run takes on real machines without faults, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
-    /// The forecast for the applications, as in the plan.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) applications: Vec<Impact>,
-    /// The lowest number of ready pods of each application in the rehearsal without faults.
+    /// The forecast for the workloads, as in the plan.
+    #[serde(rename = "applications", default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) workloads: Vec<Impact>,
+    /// The lowest number of ready pods of each workload in the rehearsal without faults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     lowest_without_faults: BTreeMap<String, u64>,
     /// The preparations for the real run.
@@ -91,7 +91,7 @@ struct Broken {
     what: Vec<String>,
 }
 
-/// The moment in which an application had the fewest ready replicas.
+/// The moment in which a workload had the fewest ready replicas.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct WorstMoment {
     seed: u64,
@@ -188,7 +188,7 @@ impl Summary {
             worst_moment: worst.map(|(seed, worst)| WorstMoment::new(seed, worst)),
             lost_last_pod,
             estimate,
-            applications: Vec::new(),
+            workloads: Vec::new(),
             lowest_without_faults: without_faults.map(|one| one.lowest.clone()).unwrap_or_default(),
         }
     }
@@ -288,7 +288,7 @@ impl WorstMoment {
 }
 
 /// Returns the forecast of the plan, so that a reader can compare the rehearsals with it.
-pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> String {
+pub(crate) fn forecast_lines(times: &Timetable, workloads: &[Impact]) -> String {
     let mut lines = vec![format!("plan forecast, without faults: {}", times.with_range())];
     lines.extend(times.parts());
     lines.extend(times.not_included());
@@ -297,7 +297,7 @@ pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> Stri
         let waits = about(windows.waits);
         lines.push(format!("rehearsal times also include {waits} of waiting for the window"));
     }
-    lines.extend(application_lines(applications, SHOWN_APPLICATIONS));
+    lines.extend(workload_lines(workloads, SHOWN_WORKLOADS));
     printable(&lines.join("\n  ")).to_string()
 }
 
@@ -320,7 +320,7 @@ pub(crate) fn details(one: &Rehearsal) -> String {
 }
 
 /// Returns a reason without the details that are different in each run: the node, and all words with digits.
-fn general(Reason { short, node, .. }: &Reason) -> String {
+fn general(StopReason { short, node, .. }: &StopReason) -> String {
     let text = without_node(short, node);
     let mut words = Vec::new();
     for word in first_part(&text).split(' ') {
@@ -361,7 +361,7 @@ mod tests {
             seed,
             faults: if seed == 0 { Vec::new() } else { vec![Fault::parse("F26@w2").unwrap()] },
             end,
-            reason: Reason { node: node.to_string(), ..Reason::new(text) },
+            reason: StopReason { node: node.to_string(), ..StopReason::new(text) },
             time: seed * 60_000,
             outages: Vec::new(),
             lowest: BTreeMap::new(),
@@ -373,7 +373,7 @@ mod tests {
     #[test]
     fn reasons_are_grouped_without_their_details() {
         let general =
-            |text: &str, node: &str| general(&Reason { node: node.to_string(), ..Reason::new(text) });
+            |text: &str, node: &str| general(&StopReason { node: node.to_string(), ..StopReason::new(text) });
         assert_eq!(
             general("drain: cannot reach web: ssh failed; try it", "web"),
             "drain: cannot reach *: ssh failed"

@@ -1,14 +1,14 @@
-//! The rows of a run that stay on a terminal: one for each [part](super::parts) that has ended, and one for each kind of trouble.
+//! The rows of a run that stay on a terminal: one for each [part](super::row_steps) that has ended, and one for each kind of trouble.
 //! The live view shows all the rest while it happens.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::claim::Name;
 use engine::component::versioned;
+use engine::downtime::{Measured, Reading, WORKLOADS};
 use engine::event::{Event, HookEnd};
-use engine::harm::{Measured, Reading, WORKLOADS};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
 use engine::scheduler::{Scheduler, StepState};
@@ -22,10 +22,10 @@ use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, StepResult};
 use operations::wording::{count, snapshot_place, step_label, took, without_node};
 
-use super::Report;
+use super::EventPrinter;
+use super::downtime::without_kind;
 use super::failures::{FailureRows, root_cause};
-use super::harm::without_kind;
-use super::parts::{Form, Part, Parts, is_own_work};
+use super::row_steps::{Form, Parts, RowSteps, is_own_work};
 use super::rows::{Mark, Rows};
 use super::text::Text;
 use crate::layout::{Layout, width_of};
@@ -65,7 +65,7 @@ pub(super) struct Results {
     failed: Vec<(StepId, u64)>,
 }
 
-impl Report for Results {
+impl EventPrinter for Results {
     fn fit(&mut self, layout: Layout) {
         self.layout = layout;
     }
@@ -97,8 +97,8 @@ impl Results {
         let parts = Parts::of(saved.plan(), &saved.stored.inventory);
         // The tests of all nodes share one row.
         let plan = saved.plan();
-        let is_test = |id: &StepId| plan.step(*id).kind == Kind::NodeTest;
-        let rows_of = |part: &Part| part.steps.iter().filter(|id| !is_test(id)).count();
+        let is_test = |id: &StepId| plan.step(*id).kind == VerbKind::NodeTest;
+        let rows_of = |part: &RowSteps| part.steps.iter().filter(|id| !is_test(id)).count();
         let is_small =
             matches!(&parts.all[..], [one] if one.form == Form::Stage && rows_of(one) <= MOST_STEPS);
         Results {
@@ -133,10 +133,10 @@ impl Results {
                 return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
             }
 
-            Event::StepDone { step, .. } if self.shows_steps && plan.step(*step).kind == Kind::NodeTest => {
-                self.row_of_tests(*step)
+            Event::StepDone { step, .. } if self.shows_steps => {
+                let is_test = plan.step(*step).kind == VerbKind::NodeTest;
+                if is_test { self.row_of_tests(*step) } else { Some(self.step_row(plan, *step)) }
             }
-            Event::StepDone { step, .. } if self.shows_steps => Some(self.step_row(plan, *step)),
             Event::StepDone { step, .. } => {
                 let mut rows = self.warnings(plan, *step);
                 rows.extend(self.own_work_ended(plan, *step));
@@ -159,7 +159,7 @@ impl Results {
             Event::NodeTested(tested) if tested.differences.is_empty() => None,
             Event::CanarySoak(report)
                 if report.message.is_empty()
-                    || matches!(report.phase, soak::Phase::Waiting | soak::Phase::Failed) =>
+                    || matches!(report.phase, soak::SoakPhase::Waiting | soak::SoakPhase::Failed) =>
             {
                 None
             }
@@ -186,7 +186,7 @@ impl Results {
             | Event::HookEnded { end: HookEnd::Stopped(_) | HookEnd::Failed(_), .. } => {
                 Some(Text::in_rows(self.rows()).lines(plan, at, "", event))
             }
-            Event::NodeLeftOut { .. }
+            Event::NodeExcluded { .. }
             | Event::FindingAccepted(_)
             | Event::SettingsChanged(_)
             | Event::RunAborted { .. }
@@ -213,7 +213,7 @@ impl Results {
             | Event::UndoStarted { .. }
             | Event::ServersLost { .. }
             | Event::Warned { .. }
-            | Event::ApplicationsNoted(_)
+            | Event::WorkloadsNoted(_)
             | Event::ClusterChecked(_)
             | Event::CommandSent(_)
             | Event::ApprovalAsked { .. }
@@ -294,7 +294,7 @@ impl Results {
     }
 
     /// Returns the row of a part: its changes, or else what it has found. Returns `None` if it has nothing to report.
-    fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
+    fn result(&self, plan: &Plan, part: &RowSteps) -> Option<String> {
         let state = self.scheduler.state();
         let changed = self.steps_with(part, StepResult::Changed);
         let read_only = self.read_only_steps(plan, part);
@@ -327,18 +327,18 @@ impl Results {
     }
 
     /// Returns the completed steps of a part that only read, and whose results are worth a row.
-    fn read_only_steps(&self, plan: &Plan, part: &Part) -> Vec<StepId> {
+    fn read_only_steps(&self, plan: &Plan, part: &RowSteps) -> Vec<StepId> {
         let mut steps = self.steps_with(part, StepResult::Unchanged);
         steps.retain(|id| !plan.step(*id).can_change());
 
         // In and around lanes, the checks of kup only guard the work.
         if part.encloses || part.form != Form::Stage {
-            steps.retain(|id| plan.step(*id).kind == Kind::Query);
+            steps.retain(|id| plan.step(*id).kind == VerbKind::Query);
         }
         steps
     }
 
-    fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
+    fn steps_with(&self, part: &RowSteps, result: StepResult) -> Vec<StepId> {
         let mut steps = part.steps.clone();
         steps.retain(|id| self.summary.steps.get(id).is_some_and(|step| step.result == result));
         steps
@@ -408,7 +408,7 @@ impl Results {
             let name = one_line(&step_label(plan.step(*id)));
             outcomes.insert(match self.outcome(*id) {
                 outcome if outcome.is_empty() => name,
-                outcome if plan.step(*id).kind == Kind::Query => format!("{name}: {outcome}"),
+                outcome if plan.step(*id).kind == VerbKind::Query => format!("{name}: {outcome}"),
                 outcome => outcome,
             });
         }
@@ -477,10 +477,10 @@ impl Results {
         ))
     }
 
-    /// Returns the row for the first outage of an address, and for the first one of all applications. The end of the run counts them.
+    /// Returns the row for the first outage of an address, and for the first one of all workloads. The end of the run counts them.
     fn outage(&mut self, Measured { of, .. }: &Measured) -> Option<String> {
-        let [.., before, _] = self.summary.harm.periods.get(of)?.as_slice() else { return None };
-        let time = took(self.summary.harm.length(before));
+        let [.., before, _] = self.summary.downtime.periods.get(of)?.as_slice() else { return None };
+        let time = took(self.summary.downtime.length(before));
         let (subject, text) = match before.state {
             Reading::Failed if of != WORKLOADS => (of.as_str(), format!("{of} was down for {time}")),
             Reading::Low { ready: 0, .. } => {

@@ -11,7 +11,7 @@ use operations::record::time_spent::TimeSpent;
 use operations::wording::took;
 
 /// A run at one moment.
-pub(crate) struct Snapshot<'a> {
+pub(crate) struct RunSnapshot<'a> {
     /// The record of the run.
     pub(crate) saved: &'a RunRecord,
     /// Whether a process is executing the run.
@@ -20,19 +20,19 @@ pub(crate) struct Snapshot<'a> {
     pub(super) now: u64,
 }
 
-impl Snapshot<'_> {
+impl RunSnapshot<'_> {
     /// Looks at a run now.
-    pub(crate) fn new(saved: &RunRecord) -> Snapshot<'_> {
+    pub(crate) fn new(saved: &RunRecord) -> RunSnapshot<'_> {
         let alive = saved.is_alive();
-        Snapshot { saved, alive, now: saved.now(alive) }
+        RunSnapshot { saved, alive, now: saved.now(alive) }
     }
 
     /// Looks at a run that no process executes any more.
-    pub(crate) fn stopped(saved: &RunRecord) -> Snapshot<'_> {
-        Snapshot { saved, alive: false, now: saved.now(false) }
+    pub(crate) fn stopped(saved: &RunRecord) -> RunSnapshot<'_> {
+        RunSnapshot { saved, alive: false, now: saved.now(false) }
     }
 
-    /// Says when the run last measured the applications, unless it still does.
+    /// Says when the run last measured the workloads, unless it still does.
     pub(crate) fn last_measured(&self) -> Option<String> {
         let saved = self.saved;
         if self.alive && !saved.is_stopped() {

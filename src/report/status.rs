@@ -2,24 +2,24 @@
 
 use engine::exceptions::Exceptions;
 use engine::plan::ScopeId;
-use engine::problem::Culprit;
+use engine::problem::RootCause;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;
 use operations::record::cluster_name::ClusterName;
-use operations::record::culprits;
 use operations::record::later_runs::LaterRuns;
 use operations::record::node_progress::{self, NodeProgress};
+use operations::record::root_causes;
 use operations::record::time_spent::TimeSpent;
 use operations::wording::utc_time;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
+use super::downtime::DowntimeLine;
 use super::finding::AcceptedLine;
-use super::harm::HarmLine;
 use super::node_lines::{switched_off, unfinished_pairs};
-use super::{Snapshot, mode_word, typed_line};
-use crate::report::why::Cause;
+use super::{RunSnapshot, mode_word, typed_line};
+use crate::report::why::WhyNode;
 
 /// The status of a run.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -85,13 +85,13 @@ pub(super) struct StatusLine {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leftovers: Vec<String>,
     /// The measurements of the run. Runs of older versions have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    harm: Option<HarmLine>,
-    /// The culprits that a person must repair before the run can continue.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    culprits: Vec<Culprit>,
+    #[serde(rename = "harm", default, skip_serializing_if = "Option::is_none")]
+    downtime: Option<DowntimeLine>,
+    /// The root causes that a person must repair before the run can continue.
+    #[serde(rename = "culprits", default, skip_serializing_if = "Vec::is_empty")]
+    root_causes: Vec<RootCause>,
     /// The causes of waits and failures, as in `kup why --json`.
-    causes: Vec<Cause>,
+    causes: Vec<WhyNode>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -113,7 +113,7 @@ pub(super) struct WhyLine {
     /// The node that was requested.
     node: Option<String>,
     /// The causes of waits and failures.
-    causes: Vec<Cause>,
+    causes: Vec<WhyNode>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -157,7 +157,7 @@ impl StepCounts {
 /// Returns the JSON line of `kup status`. `left` is the estimated time until the end, `later` are the runs that began after this
 /// one, and `next` are the commands to continue.
 pub(crate) fn status_line(
-    run: &Snapshot<'_>,
+    run: &RunSnapshot<'_>,
     left: Option<u64>,
     later: Option<&LaterRuns<'_>>,
     cluster: ClusterState,
@@ -167,11 +167,11 @@ pub(crate) fn status_line(
     let header = &run.saved.recorded.header;
     let (steps, stages) = progress(run);
     let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
-    let mut harm = HarmLine::of(saved.scheduler().plan(), saved.summary(), usize::MAX);
-    if let Some(harm) = &mut harm
+    let mut downtime = DowntimeLine::of(saved.scheduler().plan(), saved.summary(), usize::MAX);
+    if let Some(downtime) = &mut downtime
         && run.last_measured().is_some()
     {
-        harm.until = saved.last_worked().map(|time| utc_time(time, 0));
+        downtime.until = saved.last_worked().map(|time| utc_time(time, 0));
     }
 
     let fields = StatusLine {
@@ -203,8 +203,8 @@ pub(crate) fn status_line(
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
         open_runs: cluster.open_runs.iter().map(|open| open.id().to_string()).collect(),
         leftovers: cluster.leftovers.unwrap_or_default(),
-        harm,
-        culprits: culprits::of_run(saved),
+        downtime,
+        root_causes: root_causes::of_run(saved),
         causes: run.explain().causes,
         next,
     };
@@ -213,9 +213,9 @@ pub(crate) fn status_line(
 
 /// Returns the line of `kup why`. `roots` explain the node, or else the run.
 pub(crate) fn why_line(
-    of: &Snapshot<'_>,
+    of: &RunSnapshot<'_>,
     node: Option<&str>,
-    roots: Vec<Cause>,
+    roots: Vec<WhyNode>,
     next: Vec<String>,
 ) -> String {
     let causes =
@@ -229,7 +229,7 @@ pub(crate) fn why_line(
 }
 
 /// Counts the steps of the run, and of each of its stages.
-fn progress(of: &Snapshot<'_>) -> (StepCounts, Vec<StageLine>) {
+fn progress(of: &RunSnapshot<'_>) -> (StepCounts, Vec<StageLine>) {
     let plan = of.saved.plan();
     let mut stages: IndexMap<ScopeId, StageLine> = IndexMap::new();
     for id in plan.scope_ids() {

@@ -1,12 +1,12 @@
 //! All events of a run as text, in two styles. With `--verbose` and in `kup show`, a person at a terminal gets a heading for each
 //! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
+use engine::downtime::{Measured, Reading};
 use engine::event::{Event, Fired, HookEnd, Outcome};
 use engine::exceptions::Exceptions;
-use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
-use engine::problem::{Accepted, Failure, Reason};
+use engine::problem::{Accepted, Failure, WaitReason};
 use engine::scheduler::{Mode, StepState};
 use engine::soak;
 use operations::plan::names::stage;
@@ -15,10 +15,10 @@ use operations::record::summary::{RunSummary, change};
 use operations::record::time_spent::canary_soaks;
 use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
-use stdlib::host::cause::{continuation, decisive_line};
+use stdlib::host::log_cause::{continuation, decisive_line};
 
 use super::rows::{Mark, Rows};
-use super::{Report, for_people, mode_word};
+use super::{EventPrinter, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// A shorter wait without a cause needs no attention.
@@ -40,7 +40,7 @@ pub(super) struct Text {
     rows: Option<Rows>,
 }
 
-impl Report for Text {
+impl EventPrinter for Text {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         let lines = self.lines(plan, at, &stamp(at, time), event);
         let Some(time) = time else { return lines };
@@ -200,10 +200,10 @@ impl Text {
                 let said = format!("requested by {}", one_line(&said_by(by, why)));
                 out.of_step(*step, (YELLOW, "!"), &format!("retrying, {said}"), "retry", &said)
             }
-            Event::NodeLeftOut { node, by, why } if self.is_log => {
+            Event::NodeExcluded { node, by, why } if self.is_log => {
                 out.line(&one_line(node), "left-out", &one_line(&format!("by {}", said_by(by, why))))
             }
-            Event::NodeLeftOut { node, by, why } => {
+            Event::NodeExcluded { node, by, why } => {
                 painted(YELLOW, &printable(&format!("{node} is excluded: {}", said_by(by, why))))
             }
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
@@ -270,7 +270,9 @@ impl Text {
                 lines.join("\n")
             }
             // The pause that follows a failure has its text.
-            Event::CanarySoak(report) if report.message.is_empty() || report.phase == soak::Phase::Failed => {
+            Event::CanarySoak(report)
+                if report.message.is_empty() || report.phase == soak::SoakPhase::Failed =>
+            {
                 String::new()
             }
             Event::CanarySoak(report) => {
@@ -333,7 +335,7 @@ impl Text {
                 let text = format!("{of} is not responding");
                 out.entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
             }
-            Event::Measured(_) | Event::ApplicationsNoted(_) | Event::ClusterChecked(_) => String::new(),
+            Event::Measured(_) | Event::WorkloadsNoted(_) | Event::ClusterChecked(_) => String::new(),
 
             // The ways in which a run ends.
             Event::RunPaused { reason } => {
@@ -376,7 +378,7 @@ impl Text {
         }
     }
 
-    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &Reason) -> String {
+    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &WaitReason) -> String {
         let waited = self.summary.time_of(step);
         // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
         let is_routine = reason.causes().is_empty() && waited < ROUTINE_WAIT_MS;
@@ -444,7 +446,8 @@ impl Writer<'_> {
         // A log has the whole command line where the step begins or fails.
         let repeats =
             matches!(word, "waits" | "slow" | "retries") || (self.is_log && matches!(word, "done" | "ok"));
-        let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
+        let is_long =
+            matches!(step.kind, VerbKind::Command | VerbKind::Query) && step.text.chars().count() > 120;
         let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
         let name = one_line(shown);
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use engine::applications::{NO_TRAFFIC, Traffic};
 use engine::event::Outcome;
+use engine::workloads::{NO_TRAFFIC, Traffic};
 use operations::one_line;
 use operations::record::run_record::RunRecord;
 
@@ -16,7 +16,7 @@ const MOST_NODES: usize = 3;
 pub(crate) fn traffic_warnings(saved: &RunRecord) -> Vec<String> {
     let mut lines = Vec::new();
     for node in failed_nodes(saved) {
-        let Some(traffic) = saved.state().applications.traffic.get(&node) else { continue };
+        let Some(traffic) = saved.state().workloads.traffic.get(&node) else { continue };
         let why = match traffic {
             Traffic::NeededBy(service) => format!("no other node can serve {service}"),
             Traffic::Excluded if saved.summary().cordoned.contains(&node) => continue,
@@ -42,7 +42,7 @@ pub(crate) fn traffic_warnings(saved: &RunRecord) -> Vec<String> {
 fn failed_nodes(saved: &RunRecord) -> BTreeSet<String> {
     let mut nodes = BTreeSet::new();
     for (id, failed) in saved.unsolved_failures() {
-        if let Some(node) = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node()) {
+        if let Some(node) = failed.failure.root_cause.as_ref().and_then(|root_cause| root_cause.as_node()) {
             nodes.insert(node.to_string());
         }
         if let Some(node) = saved.plan().subject(id)

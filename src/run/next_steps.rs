@@ -15,10 +15,10 @@ use operations::environment::simulation;
 use operations::files::paths::short;
 use operations::options::RunOptions;
 use operations::options::stored::load_run_options;
-use operations::plan::verdict::{Verdict, only_checks};
+use operations::plan::verdict::{PlanVerdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
-use operations::record::culprits;
 use operations::record::open_runs;
+use operations::record::root_causes;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
 use operations::{one_line, printable, shell_word};
@@ -28,7 +28,7 @@ use stdlib::finding::{OLD_NODES, OTHER_TOOL};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Snapshot, ending, failure_rows, last_failures, node_lines, state_text, traffic_warnings, warning_lines,
+    RunSnapshot, ending, failure_rows, last_failures, node_lines, state_text, traffic_warnings, warning_lines,
 };
 use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
@@ -95,7 +95,7 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
 /// `past` says when the measurements ended, unless they are current.
 pub(crate) fn last_screen(
     cli: &Cli,
-    run: &Snapshot<'_>,
+    run: &RunSnapshot<'_>,
     left: Option<u64>,
     notes: &[String],
     past: Option<&str>,
@@ -111,7 +111,7 @@ pub(crate) fn last_screen(
         facts.extend(ending::versions(saved));
     }
     if only_checks(saved.plan()) && saved.is_stopped() {
-        facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
+        facts.push(verdict_line(&PlanVerdict::of_run(saved.plan(), saved.summary())));
     }
     facts.extend(without_repeats(node_lines(saved, run.alive)));
     let regressions = ending::regressions(saved, MOST_NODES);
@@ -223,7 +223,7 @@ fn node_for_logs(saved: &RunRecord) -> Option<String> {
 
     let mut nodes = BTreeSet::new();
     for (step, failed) in failures {
-        let cause = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node());
+        let cause = failed.failure.root_cause.as_ref().and_then(|root_cause| root_cause.as_node());
         let cause = cause.filter(|node| saved.stored.inventory.nodes.contains_key(*node));
         nodes.insert(cause.or(saved.plan().subject(step)));
         nodes.extend(saved.plan().subject(step).map(Some));
@@ -252,7 +252,8 @@ fn simulated_repair(saved: &RunRecord) -> Option<String> {
     }
 
     let faulty = simulation::faulty_nodes(saved);
-    let mut blamed = culprits::of_run(saved).into_iter().flat_map(|culprit| [culprit.name, culprit.blocks]);
+    let mut blamed =
+        root_causes::of_run(saved).into_iter().flat_map(|root_cause| [root_cause.name, root_cause.blocks]);
     let node = blamed.find(|node| faulty.contains(node))?;
     Some(format!("to simulate the repair, run `kup runs repair {node}`"))
 }
@@ -269,7 +270,7 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     if warnings > 0 && !console.verbose {
         notes.push(format!("The run logged {}; see `kup status`.", count(warnings, "warning")));
     }
-    console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes, None)));
+    console.say(&format!("\n{}", last_screen(cli, &RunSnapshot::stopped(saved), None, &notes, None)));
 }
 
 /// Returns the warnings about the part of an upgrade that kup leaves to a person or to another tool.

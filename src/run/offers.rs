@@ -3,16 +3,16 @@
 use operations::one_line;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::Given;
-use operations::plan::reasons::Entry;
+use operations::plan::reasons::ReasonEntry;
 use operations::plan::review::PlanReview;
 use operations::wording::count;
 
 use crate::layout::Layout;
 use crate::style::{CYAN, DIM, RED, RESET, YELLOW};
 use crate::terminal::Console;
-use crate::terminal::questions::{self, Answer};
+use crate::terminal::questions::{self, PromptAnswer};
 
-/// How many applications a question lists, unless the user asks for all.
+/// How many workloads a question lists, unless the user asks for all.
 const MOST_ENTRIES: usize = 8;
 
 const LIST: &str = "list";
@@ -66,7 +66,7 @@ impl Offers {
 fn is_accepted(console: Console, open: &mut OpenOffer) -> bool {
     let layout = console.layout();
 
-    // The entries are the applications that the decision is about, and the reason of the offer is their heading.
+    // The entries are the workloads that the decision is about, and the reason of the offer is their heading.
     if !open.entries.is_empty() {
         console.alarm(&layout.wrap("", &one_line(&open.reasons[0])));
     } else {
@@ -85,15 +85,15 @@ fn is_accepted(console: Console, open: &mut OpenOffer) -> bool {
     let mut others = Vec::from_iter((shown.len() < open.entries.len()).then_some(LIST));
     others.extend((!open.findings.is_empty()).then_some(ALL));
     let mut answer = questions::choose(console, &open.question, &others);
-    if answer == Answer::Other(LIST) {
+    if answer == PromptAnswer::Other(LIST) {
         console.alarm(&entry_rows(layout, &open.entries, &[]));
         answer = questions::choose(console, &open.question, &others[1..]);
     }
-    if answer == Answer::Other(ALL) {
+    if answer == PromptAnswer::Other(ALL) {
         open.findings.clear();
     }
 
-    let is_yes = answer != Answer::No;
+    let is_yes = answer != PromptAnswer::No;
     if is_yes {
         let text = format!(
             "{DIM}Next time, pass{RESET} {CYAN}`{}`{RESET} {DIM}to skip this question.{RESET}",
@@ -108,7 +108,7 @@ fn is_accepted(console: Console, open: &mut OpenOffer) -> bool {
 }
 
 /// Returns all entries if they are few, or else the first ones that stand out.
-fn first_entries(entries: &[Entry]) -> &[Entry] {
+fn first_entries(entries: &[ReasonEntry]) -> &[ReasonEntry] {
     if entries.len() <= MOST_ENTRIES {
         return entries;
     }
@@ -117,11 +117,11 @@ fn first_entries(entries: &[Entry]) -> &[Entry] {
 }
 
 /// Returns a table of some entries, and a sentence about the others.
-fn entry_rows(layout: Layout, shown: &[Entry], others: &[Entry]) -> String {
+fn entry_rows(layout: Layout, shown: &[ReasonEntry], others: &[ReasonEntry]) -> String {
     let mut lines = vec![String::new()];
     if !shown.is_empty() {
         let rows: Vec<[String; 2]> =
-            shown.iter().map(|entry| [one_line(&entry.application), one_line(&entry.text)]).collect();
+            shown.iter().map(|entry| [one_line(&entry.workload), one_line(&entry.text)]).collect();
         lines.push(layout.table("  ", &rows, 1));
     }
 

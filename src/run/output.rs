@@ -9,7 +9,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::stop::StopCause;
 use operations::plan::estimate::Durations;
-use operations::plan::verdict::{Verdict, only_checks};
+use operations::plan::verdict::{PlanVerdict, only_checks};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, took};
 use operations::{printable, shell_word};
@@ -17,7 +17,7 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Report, ending, harm_lines, open_waits, reporter, short_reporter, state_text, traffic_warnings,
+    EventPrinter, downtime_lines, ending, open_waits, reporter, short_reporter, state_text, traffic_warnings,
     warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
@@ -30,7 +30,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
     console: Console,
-    reporter: Box<dyn Report + Send>,
+    reporter: Box<dyn EventPrinter + Send>,
     /// Whether the reporter prints only results, and fits them to the terminal.
     is_short: bool,
     /// Whether the lines of some waits are printed later than their events.
@@ -219,9 +219,9 @@ impl RunOutput {
             say(&console.style.relabel(&format!("total time: {}", spent.text())));
         }
         if only_checks(saved.plan()) && console.style != Style::Human {
-            say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
+            say(&verdict_line(&PlanVerdict::of_run(saved.plan(), summary)));
         }
-        for line in harm_lines(saved.scheduler().plan(), summary) {
+        for line in downtime_lines(saved.scheduler().plan(), summary) {
             say(&console.style.relabel(&line));
         }
         say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
@@ -261,7 +261,12 @@ fn explain_backups(console: Console, saved: &RunRecord) {
 }
 
 /// Prints the events of a journal, from the one with the index `first`.
-pub(crate) fn print_events(console: Console, reporter: &mut dyn Report, saved: &RunRecord, first: usize) {
+pub(crate) fn print_events(
+    console: Console,
+    reporter: &mut dyn EventPrinter,
+    saved: &RunRecord,
+    first: usize,
+) {
     let events = saved.recorded.events.iter().enumerate().skip(first);
     let lines = events
         .map(|(index, (at, event))| reporter.event(saved.plan(), *at, saved.recorded.time(index), event));

@@ -64,7 +64,7 @@ impl HeldWaits {
                 if !lines.is_empty()
                     && !waits.is_verbose
                     && reason.causes().is_empty()
-                    && reason.culprit.is_none()
+                    && reason.root_cause.is_none()
                     && reason.awaited.is_none() =>
             {
                 let due = waits.lines.get(&Gate::Step(*step)).map_or(at + A_WHILE_MS, |(due, _)| *due);

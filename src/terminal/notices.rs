@@ -145,7 +145,7 @@ impl Listener for Console {
             }
             Notice::NoWindowParameter => self
                 .warn("the playbook has no `window` parameter, so a run continues after its window closes"),
-            Notice::ExtensionsLeftOut(paths) => {
+            Notice::ExtensionsExcluded(paths) => {
                 let names = Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ");
                 self.note(&format!("the values file's extensions do not fit this playbook, so it runs without them: {names}"))
             }

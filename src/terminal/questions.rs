@@ -33,7 +33,7 @@ impl PasswordSource for Console {
 
 /// The answer to a question that has more than yes and no.
 #[derive(PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum PromptAnswer {
     Yes,
     No,
     /// The further answer with this text.
@@ -41,7 +41,7 @@ pub(crate) enum Answer {
 }
 
 /// Asks a yes-or-no question with further answers, such as `details`. Their first letters must differ.
-pub(crate) fn choose(console: Console, question: &str, others: &[&'static str]) -> Answer {
+pub(crate) fn choose(console: Console, question: &str, others: &[&'static str]) -> PromptAnswer {
     let text = printable(question);
     let marked: Vec<String> =
         others.iter().map(|other| format!("[{}]{}", &other[..1], &other[1..])).collect();
@@ -54,10 +54,10 @@ pub(crate) fn choose(console: Console, question: &str, others: &[&'static str]) 
     loop {
         let answer = console.ask_text(&prompt).unwrap_or_default().to_lowercase();
         match answer.as_str() {
-            "y" | "yes" => return Answer::Yes,
-            "" | "n" | "no" => return Answer::No,
+            "y" | "yes" => return PromptAnswer::Yes,
+            "" | "n" | "no" => return PromptAnswer::No,
             word => match others.iter().find(|other| other.starts_with(word)) {
-                Some(other) => return Answer::Other(other),
+                Some(other) => return PromptAnswer::Other(other),
                 None => prompt = format!("please answer {answers}"),
             },
         }

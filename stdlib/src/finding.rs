@@ -12,29 +12,29 @@ pub struct Kind {
     /// The part before the `@`.
     pub name: String,
     /// The meaning of the part after the `@`.
-    pub place: Place,
+    pub place: FindingSubject,
     /// Why the finding cannot be accepted; empty if it can.
     pub never: &'static str,
 }
 
 /// The subject of a kind of finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum FindingSubject {
     /// The cluster as a whole. The name has no `@`.
     Cluster,
     /// A node.
     Node,
     /// An object of the cluster, or anything else that has a name.
     Object,
-    /// An application. Without the `@`, the name stands for all of them.
-    Applications,
+    /// A workload. Without the `@`, the name stands for all of them.
+    Workloads,
 }
 
 /// A kind of finding, as the checks use it.
 #[derive(Clone, Copy, Debug)]
 pub struct FindingKind {
     name: &'static str,
-    place: Place,
+    place: FindingSubject,
     never: &'static str,
 }
 
@@ -42,13 +42,13 @@ pub struct FindingKind {
 pub const ALL_MACHINES: &str = "all machines";
 
 /// Stands in for a kind until a finding gets the name of its check.
-pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: Place::Cluster, never: "" };
+pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: FindingSubject::Cluster, never: "" };
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $id:ident: $name:literal, $place:ident $(, never $never:literal)?;)*) => {
         $($(#[$doc])* pub const $id: FindingKind = FindingKind {
             name: $name,
-            place: Place::$place,
+            place: FindingSubject::$place,
             never: concat!($($never)?),
         };)*
         const ALL: &[FindingKind] = &[$($id),*];
@@ -174,10 +174,10 @@ kinds! {
     SHARED_BUDGET: "shared-budget", Object;
     /// No other node can run the pods of a disruption budget.
     NO_OTHER_NODE: "no-other-node", Object;
-    /// An application stops because several of its nodes are drained together.
+    /// A workload stops because several of its nodes are drained together.
     BATCH_TOO_LARGE: "batch-too-large", Object;
-    /// A drain deletes the data of an application.
-    DATA_LOSS: "data-loss", Applications;
+    /// A drain deletes the data of a workload.
+    DATA_LOSS: "data-loss", Workloads;
     /// A workload, a node or the object of an operator is not as healthy as before a drain.
     NOT_RECOVERED: "not-recovered", Object;
     /// A node has lost something that it had before its change. The place names the loss, so it is the same for all nodes.
@@ -199,7 +199,9 @@ pub fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     let named =
         ALL.iter().map(|kind| Kind { name: kind.name.to_string(), place: kind.place, never: kind.never });
     let checks = verbs.filter(|verb| verb.starts_with("check "));
-    named.chain(checks.map(|verb| Kind { name: whole(verb), place: Place::Cluster, never: "" })).collect()
+    named
+        .chain(checks.map(|verb| Kind { name: whole(verb), place: FindingSubject::Cluster, never: "" }))
+        .collect()
 }
 
 /// Returns whether a finding names budgets that never release a pod. Its place is one budget, or their namespace.

@@ -31,19 +31,19 @@ mod soak;
 pub mod validate;
 
 // The state of a cluster.
-pub mod applications;
 pub mod health;
 pub mod inventory;
 mod node_test;
 pub mod sudo;
+pub mod workloads;
 
 // Knowledge that verbs share.
 mod components;
 pub mod packages;
 pub mod playbook_id;
+pub mod pod_owner;
 pub mod release;
 mod scheduling;
-pub mod workload;
 
 // Access to the API, to hosts and to the arguments of a step.
 pub mod api;
@@ -67,7 +67,7 @@ mod testing;
 pub const PRELUDE: &[&str] = &["std/run", "std/node"];
 
 /// Returns all verbs that are implemented in Rust, with the lookups for removed nodes, drained nodes and work in the background,
-/// with the watch of applications and the tests of nodes.
+/// with the watch of workloads and the tests of nodes.
 pub fn actions() -> Actions {
     let verbs = [
         preflight::verbs(),
@@ -86,10 +86,10 @@ pub fn actions() -> Actions {
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
-        .with_quarantine(Arc::new(node::drain::left_out::CordonBrokenNode))
+        .with_quarantine(Arc::new(node::drain::excluded_nodes::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
-        .with_pending_changes(Arc::new(commands::pending_changes::Records))
-        .with_applications(|run| applications::new(run, drain_forecast::foresee_preemptions))
+        .with_pending_changes(Arc::new(commands::pending_changes::PendingRecords))
+        .with_workloads(|run| workloads::new(run, drain_forecast::foresee_preemptions))
         .with_node_tests(new_tests, Arc::new(soak::CanarySoaker))
         .with_usual_logs(health::usual_logs::find)
 }
@@ -179,8 +179,7 @@ mod tests {
         let mut found = [files(source(), "rs"), files(&source().join("../providers/src"), "rs")].concat();
         found.retain(|path| *path != source().join("lib.rs") && notices(path));
         found.sort();
-        let allowed =
-            ["applications/downtime.rs", "applications/watch/mod.rs", "validate/check_addresses.rs"];
+        let allowed = ["workloads/downtime.rs", "workloads/watch/mod.rs", "validate/check_addresses.rs"];
         assert_eq!(found, allowed.map(|path| source().join(path)));
     }
 

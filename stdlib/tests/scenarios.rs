@@ -94,7 +94,7 @@ impl Scenario {
             has_backups: true,
             repairs_node: false,
             accepted: Vec::new(),
-            applications: None,
+            workloads: None,
             node_tests: None,
         }
     }

@@ -1,7 +1,7 @@
-//! A plan says which drains cannot finish and what helps, and such a drain stops no other application.
+//! A plan says which drains cannot finish and what helps, and such a drain stops no other workload.
 
 use serde_json::json;
-use stdlib::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
+use stdlib::drain_forecast::{self, AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn with_budget(shape: String, budget: &str) -> String {
 async fn forecast(trial: &Trial) -> DrainForecast {
     let (cluster, _) = drain_forecast::read(&trial.run.cluster.ports()).await.unwrap();
     let drain = Some(DrainStep { has_rounds: true, timeout: 900_000, ..DrainStep::default() });
-    cluster.forecast(&[Turn { at: 0, node: "w1".into(), drain, is_new: false }]).remove(0)
+    cluster.forecast(&[AvailabilityChange { at: 0, node: "w1".into(), drain, is_new: false }]).remove(0)
 }
 
 #[test]
@@ -141,7 +141,7 @@ async fn only_a_machine_that_migrates_needs_no_setting() {
     let trial = with_machine(2, "LiveMigrate", "True").await;
     let drain = forecast(&trial).await;
     assert_ne!(drain.verdict, DrainVerdict::Blocked, "{drain:?}");
-    assert!(drain.short.iter().all(|short| short.application != "shop/ledger"), "{drain:?}");
+    assert!(drain.short.iter().all(|short| short.workload != "shop/ledger"), "{drain:?}");
     assert_eq!(trial.begin().await, Outcome::Done);
 
     let drain = forecast(&with_machine(2, "LiveMigrateIfPossible", "False").await).await;
@@ -154,7 +154,7 @@ async fn the_plan_names_a_machine_that_is_shut_down() {
         let forecast = with_machine(2, strategy, "True").await.forecast().await;
         let mut machines =
             forecast.losses.all().filter(|loss| loss.kind == drain_forecast::LossKind::Machine);
-        assert_eq!(machines.any(|loss| loss.application == "shop/ledger"), is_shut_down, "{strategy}");
+        assert_eq!(machines.any(|loss| loss.workload == "shop/ledger"), is_shut_down, "{strategy}");
     }
 }
 

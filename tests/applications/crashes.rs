@@ -45,7 +45,7 @@ pub(super) fn set_running(world: &mut World, pod: &Value, is_running: bool) {
     });
 }
 
-/// Crashes the chosen pods of an application after each start, and restarts them with the kubelet's backoff.
+/// Crashes the chosen pods of a workload after each start, and restarts them with the kubelet's backoff.
 pub(super) fn crash_loop(
     trial: &Trial,
     app: &'static str,

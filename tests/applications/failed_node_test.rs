@@ -1,4 +1,4 @@
-//! After a failed node test, the node returns to service if applications are down and pods work there. Otherwise it is cordoned.
+//! After a failed node test, the node returns to service if workloads are down and pods work there. Otherwise it is cordoned.
 
 use serde_json::json;
 use sim::world::{ActiveFault, FaultKind};
@@ -190,7 +190,7 @@ async fn a_failed_node_that_a_person_has_uncordoned_is_cordoned_again() {
         trial.world(|world| patch(world, "nodes", "w1", json!({"spec": {"unschedulable": null}})));
 
         if is_excluded {
-            trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+            trial.record(Event::NodeExcluded { node: "w1".into(), by: "ann".into(), why: String::new() });
         }
         assert_eq!(trial.resume().await, if is_excluded { Outcome::Done } else { Outcome::Paused });
         trial.world(|world| {
@@ -205,7 +205,7 @@ async fn an_excluded_node_that_kup_cannot_cordon_gets_a_warning() {
     let mut trial = with_fault(REBOOT, 2, FaultKind::OpenFiles).await;
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.world(|world| patch(world, "nodes", "w1", json!({"spec": {"unschedulable": null}})));
-    trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+    trial.record(Event::NodeExcluded { node: "w1".into(), by: "ann".into(), why: String::new() });
     rights::refuse(&mut trial, &["/nodes/w1?&fieldManager"]);
 
     trial.resume().await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use engine::params::GivenValue;
 use operations::plan::hash;
 use operations::plan::planning::{self, PlanRequest};
-use operations::plan::verdict::{Reason, Topic, Verdict};
+use operations::plan::verdict::{PlanVerdict, Topic, VerdictReason};
 use sim::Observer;
 use sim::world::{ActiveFault, FaultKind};
 
@@ -37,7 +37,7 @@ struct End {
     outcome: Outcome,
     drained: BTreeSet<String>,
     cordoned: Vec<String>,
-    stopped_applications: Vec<String>,
+    stopped_workloads: Vec<String>,
     broken_laws: usize,
     has_skipped_laws: bool,
 }
@@ -76,7 +76,7 @@ impl Scenario {
             outcome: trial.begin().await,
             drained: trial.drained().into_iter().collect(),
             cordoned: trial.world(|world| cordoned(world)),
-            stopped_applications: trial.availability.stopped(),
+            stopped_workloads: trial.availability.stopped(),
             broken_laws: observer.broken().len(),
             has_skipped_laws: trial.journal().contains("some safety rules unchecked"),
         };
@@ -124,7 +124,7 @@ fn last_pod() -> Scenario {
 #[test]
 fn no_failed_read_evicts_a_last_pod() {
     let end = last_pod().fail_each_read(&[]);
-    assert_eq!((end.outcome, end.stopped_applications), (Outcome::Done, vec![]));
+    assert_eq!((end.outcome, end.stopped_workloads), (Outcome::Done, vec![]));
 }
 
 /// A sample of the reads would miss this one.
@@ -133,7 +133,7 @@ async fn a_last_pod_stays_while_the_cordoned_nodes_are_unknown() {
     let (_, reads) = last_pod().run(None).await;
     let read = reads.into_iter().find(|(request, _)| request.contains("spec.unschedulable")).unwrap();
     let (end, _) = last_pod().run(Some(read)).await;
-    assert_eq!((end.outcome, end.stopped_applications), (Outcome::Done, vec![]));
+    assert_eq!((end.outcome, end.stopped_workloads), (Outcome::Done, vec![]));
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn no_failed_read_disturbs_the_upgrade_of_an_ha_control_plane() {
 }
 
 /// The hash and the verdict of a plan, or `None` if kup has refused to make one.
-type PlanEnd = Option<(String, Verdict)>;
+type PlanEnd = Option<(String, PlanVerdict)>;
 
 /// Plans an upgrade, and fails the first occurrence of a read. Also returns all its reads.
 async fn plan_upgrade(
@@ -197,19 +197,19 @@ async fn plan_upgrade(
 }
 
 /// Returns what the probes have found.
-fn verdict(planned: &planning::Planned) -> Verdict {
+fn verdict(planned: &planning::Planned) -> PlanVerdict {
     let failed = &planned.failed;
-    let reason = |text: String| Reason::new(Topic::Other, "", text);
+    let reason = |text: String| VerdictReason::new(Topic::Other, "", text);
     let failures = failed.blockers.iter().chain(&failed.fails_now).chain(&failed.risks);
     let findings = planned.plan.steps.iter().flat_map(|step| step.work.findings());
-    Verdict {
+    PlanVerdict {
         blockers: failed.blockers.iter().map(|(_, failure)| reason(failure.message.clone())).collect(),
         warnings: failures
             .map(|(_, failure)| failure.message.clone())
             .chain(findings.map(|one| one.message()))
             .map(reason)
             .collect(),
-        ..Verdict::default()
+        ..PlanVerdict::default()
     }
 }
 

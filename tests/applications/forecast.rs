@@ -1,4 +1,4 @@
-//! The plan and the rehearsal know what a run does for applications.
+//! The plan and the rehearsal know what a run does for workloads.
 
 use super::*;
 use crate::support::tier;
@@ -10,7 +10,7 @@ fn with(workers: usize, workloads: &[&str]) -> Kup {
 }
 
 #[test]
-fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
+fn a_plan_lists_each_workload_that_will_be_down_and_for_how_long() {
     let kup = with(2, &[r#"name = "wiki", startup = "5m""#, r#"name = "db", replicas = 2, startup = "90s""#]);
     let plan = kup.run(&format!("plan {JOB}")).exits(0).stdout;
     let down: Vec<&str> = plan.lines().filter(|line| line.contains(": down")).collect();
@@ -82,7 +82,7 @@ fn a_pod_with_a_local_volume_is_down_until_its_node_is_back() {
 }
 
 #[test]
-fn no_application_loses_its_last_pod_in_a_default_upgrade() {
+fn no_workload_loses_its_last_pod_in_a_default_upgrade() {
     let workloads = [
         r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#,
         r#"name = "web", replicas = 3, startup = "20s""#,

@@ -90,11 +90,11 @@ async fn the_pooler_of_a_database_is_not_one_of_its_instances() {
         let metadata = json!({ "namespace": "shop", "name": "pg" });
         world.store.insert(DATABASES, json!({ "apiVersion": "acid.zalan.do/v1", "kind": "postgresql", "metadata": metadata }));
         let status = json!({ "state": "running", "role": "replica", "replication_state": "streaming" });
-        for (kind, name, application, annotations) in [
+        for (kind, name, workload, annotations) in [
             ("statefulsets", "shop/db", "spilo", json!({ "status": status.to_string() })),
             ("deployments", "shop/pooler", "db-connection-pooler", json!({})),
         ] {
-            let metadata = json!({ "labels": { "cluster-name": "pg", "application": application }, "annotations": annotations });
+            let metadata = json!({ "labels": { "cluster-name": "pg", "application": workload }, "annotations": annotations });
             patch(world, kind, name, json!({ "spec": { "template": { "metadata": metadata } } }));
         }
     })
@@ -125,7 +125,7 @@ async fn the_gates_of_a_user_are_in_the_plan() {
     let own = format!(
         "[[gate]]\nname = \"lag\"\ncrd = \"{CRD}\"\nhealthy = [{{ field = \"status.lag\", is_not = [\"high\"] }}]\n"
     );
-    trial.run.stored.plan.applications.as_mut().unwrap().gates = own;
+    trial.run.stored.plan.workloads.as_mut().unwrap().gates = own;
     trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.status_has(&["status.lag is `high`"]);
@@ -136,7 +136,7 @@ async fn a_gate_in_the_spelling_of_kubectl_holds_a_run() {
     let mut trial = trial(HEALTHY, &[]).await;
     let own = "[[gate]]\nname = \"lag\"\ncrd = \"Cluster.v1.postgresql.cnpg.io\"\npods = \"cnpg.io/cluster = {{ name }}\"\n\
                healthy = [{ field = \"{.status.lag}\", is_not = \"High\" }]\n";
-    trial.run.stored.plan.applications.as_mut().unwrap().gates = own.to_string();
+    trial.run.stored.plan.workloads.as_mut().unwrap().gates = own.to_string();
     trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.status_has(&["status.lag is `high`"]);
@@ -195,7 +195,7 @@ async fn a_plan_says_what_each_gate_finds() {
         )
     };
     let mut trial = trial(HEALTHY, &[]).await;
-    trial.run.stored.plan.applications.as_mut().unwrap().gates = [
+    trial.run.stored.plan.workloads.as_mut().unwrap().gates = [
         gate("right", CRD, "cnpg.io/cluster", "status.phase"),
         gate("group", "clusters.cnpg.example", "cnpg.io/cluster", "status.phase"),
         gate("kind", "clustres.postgresql.cnpg.io", "cnpg.io/cluster", "status.phase"),

@@ -6,7 +6,7 @@ use crate::support::web::Web;
 const DATABASE: &str = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
 const REBOOT_ALL: &str = "run std/node-reboot --set always=true --sim c.toml --yes";
 
-fn harm(kup: &Kup) -> Value {
+fn downtime(kup: &Kup) -> Value {
     kup.run("status --json").json().remove(0)["harm"].take()
 }
 
@@ -18,17 +18,17 @@ fn the_last_screen_the_status_and_the_report_have_the_figures() {
         .prints("harm:\n  API ")
         .prints(", during control_plane/cp1/reboot")
         .prints("shop/StatefulSet/db ");
-    let harm = harm(&kup);
-    let database = harm["workloads"]
+    let downtime = downtime(&kup);
+    let database = downtime["workloads"]
         .as_array()
         .unwrap()
         .iter()
         .find(|line| line["workload"] == "shop/StatefulSet/db")
         .unwrap();
     assert_eq!((&database["lowest"], &database["before"]), (&1.into(), &2.into()));
-    assert!(database["lasted"].as_u64().unwrap() >= 180_000, "{harm}");
+    assert!(database["lasted"].as_u64().unwrap() >= 180_000, "{downtime}");
     // The only API server reboots.
-    assert!(harm["addresses"][0]["failed"].as_u64().unwrap() > 10_000, "{harm}");
+    assert!(downtime["addresses"][0]["failed"].as_u64().unwrap() > 10_000, "{downtime}");
     let page = kup.run("report").exits(0).stdout;
     assert!(
         page.contains("title=\"API: failed (") && page.contains("shop/StatefulSet/db: 1 of 2 pods ready (")
@@ -42,7 +42,7 @@ fn the_pods_that_are_missing_now_come_first() {
     kup.run("upgrade v1.34.2 --sim c.toml --fault F25@w7 --set turn_off=node_test --set batch=3 --yes")
         .exits(3);
 
-    let web = harm(&kup)["workloads"][0].take();
+    let web = downtime(&kup)["workloads"][0].take();
     let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());
     assert!(lowest < now && now < 24, "{web}");
     kup.run("status")
@@ -55,7 +55,7 @@ fn a_pod_whose_loss_a_user_has_accepted_is_still_missing() {
     let kup = Kup::new().with("c.toml", shape(2, &[&DATABASE.replace("90s", "720h")]));
     kup.run(&format!("{REBOOT_ALL} --only w1")).exits(3);
     kup.run("resume --yes --accept not-recovered@shop/StatefulSet/db --why known").exits(0);
-    let now = harm(&kup)["workloads"][0]["now"].take();
+    let now = downtime(&kup)["workloads"][0]["now"].take();
     assert_eq!((&now["ready"], &now["before"]), (&1.into(), &2.into()));
 }
 
@@ -67,9 +67,9 @@ fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
         .prints("the API has been down for 5s, the limit set by `max_api_downtime`");
     let status = kup.run("status --json").json().remove(0);
     assert_eq!(status["cordoned"].as_array().map_or(0, Vec::len), 0, "{status}");
-    let before = harm(&kup)["addresses"][0]["failed"].clone();
+    let before = downtime(&kup)["addresses"][0]["failed"].clone();
     kup.run("resume --yes").exits(0);
-    assert_eq!((&harm(&kup)["addresses"][0]["failed"], &harm(&kup)["gaps"]), (&before, &1.into()));
+    assert_eq!((&downtime(&kup)["addresses"][0]["failed"], &downtime(&kup)["gaps"]), (&before, &1.into()));
 }
 
 #[test]
@@ -79,15 +79,16 @@ fn the_status_shows_the_budget_that_a_resume_has_raised() {
     kup.run("resume --set max_api_downtime=1h --yes").exits(0).says("downtime budget 1h");
     kup.run("status").prints("downtime budget 1h");
     kup.run("runs").prints("max_api_downtime=1h");
-    assert_eq!(harm(&kup)["addresses"][0]["budget"], 3_600_000);
+    assert_eq!(downtime(&kup)["addresses"][0]["budget"], 3_600_000);
 }
 
 #[test]
 fn an_address_that_kup_cannot_see_is_not_measured() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(&format!("{REBOOT_ALL} --set url=https://shop.example/")).exits(0);
-    let harm = harm(&kup);
-    let address = harm["addresses"].as_array().unwrap().iter().find(|line| line["address"] != "API").unwrap();
+    let downtime = downtime(&kup);
+    let address =
+        downtime["addresses"].as_array().unwrap().iter().find(|line| line["address"] != "API").unwrap();
     assert_eq!((&address["failed"], &address["measured"]), (&Value::Null, &0.into()));
     assert!(
         kup.run("status")
@@ -122,12 +123,12 @@ async fn an_address_that_fails_spends_its_budget_and_is_in_the_metrics() {
         .exits(3)
         .prints(&format!("{url} has been down for 2s"));
     assert!(lock(&cluster.world).store.list("nodes").all(|node| node["spec"]["unschedulable"] != true));
-    let harm = harm(&kup);
+    let downtime = downtime(&kup);
     let failed = |name: &str| {
-        harm["addresses"].as_array().unwrap().iter().find(|line| line["address"] == name).unwrap()["failed"]
+        downtime["addresses"].as_array().unwrap().iter().find(|line| line["address"] == name).unwrap()["failed"]
             .as_u64()
     };
-    assert!(failed(&url) >= Some(2000), "{harm}");
+    assert!(failed(&url) >= Some(2000), "{downtime}");
     let metrics = collector.came().into_iter().rfind(|came| came.what == "POST /v1/metrics").unwrap().body;
     assert!(metrics.contains("kup.address.failed") && metrics.contains(&url), "{metrics}");
 }

@@ -126,7 +126,7 @@ async fn try_situation(situation: Situation, judge: Judge) -> (Trial, Outcome) {
         outcome = trial.accept("not-recovered@shop/Deployment/web").await;
     }
     if outcome == Outcome::Paused && situation == ExcludedNode {
-        trial.record(Event::NodeLeftOut { node: "w2".into(), by: "ann".into(), why: String::new() });
+        trial.record(Event::NodeExcluded { node: "w2".into(), by: "ann".into(), why: String::new() });
         outcome = trial.resume().await;
     }
     (trial, outcome)

@@ -198,7 +198,7 @@ fn a_new_run_keeps_it_unless_a_user_accepts_this_and_its_plan_says_so() {
 }
 
 #[test]
-fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_left_out() {
+fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_excluded() {
     let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
     let web = r#"name = "web", replicas = 3, startup = "10s""#;
     let kup = Kup::new().with("c.toml", shape(2, &[database, web]).replace("v1.33.4", "v1.36.8"));

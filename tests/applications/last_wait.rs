@@ -19,7 +19,7 @@ stage workers {
 stage validate { wait workloads noted=snapshots }
 "#;
 
-/// Only a playbook with a drain has the settings for applications.
+/// Only a playbook with a drain has the settings for workloads.
 const UNUSED_DRAIN: &str = "stage other { each node in workers where gpu > 0 { drain\nuncordon } }\n";
 
 const FINDING: &str = "not-recovered@shop/Deployment/web";
@@ -108,7 +108,7 @@ async fn it_needs_no_file_of_the_machine_that_began_the_run() {
 }
 
 #[test]
-fn it_does_not_wait_for_the_pods_of_a_node_that_is_left_out() {
+fn it_does_not_wait_for_the_pods_of_a_node_that_is_excluded() {
     let kup = Kup::new();
     kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F29@w2 --yes").exits(3);
     let resumed = kup.run("resume --without w2 --yes --json").exits(0);

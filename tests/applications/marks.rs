@@ -27,7 +27,7 @@ fn set_address(world: &mut World, service: &str, ingress: Value) {
     patch(world, "services", &format!("shop/{service}"), status);
 }
 
-/// Counts the seconds in which w1 is out of the load balancers, and still has its pod of an application.
+/// Counts the seconds in which w1 is out of the load balancers, and still has its pod of a workload.
 fn seconds_with_pod(trial: &Trial, app: &'static str) -> impl Fn() -> usize + use<> {
     let mut has_stayed = true;
     let seen = trial.follow(move |world| {
@@ -276,7 +276,7 @@ async fn the_last_ingress_node_is_not_rebooted_after_the_other_one_was_excluded(
     let trial = trial.with_faults("F71@w1").await;
     trial.expect(trial.begin().await, Outcome::Paused);
 
-    trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+    trial.record(Event::NodeExcluded { node: "w1".into(), by: "ann".into(), why: String::new() });
     trial.expect(trial.resume().await, Outcome::Paused);
     trial.status_has(&["only w2 can serve the LoadBalancer Service shop/ingress"]);
     trial.status_lacks("--accept node-test");

@@ -1,4 +1,4 @@
-//! Applications stay as healthy as before a drain. These tests change a simulated cluster around a run, and judge the run only
+//! Workloads stay as healthy as before a drain. These tests change a simulated cluster around a run, and judge the run only
 //! by what they see in the cluster.
 
 mod addons;
@@ -55,7 +55,7 @@ use sim::{Availability, Cluster, Fault, Shape};
 use crate::support::Kup;
 use crate::support::simulation::{Given, Job, Point, Repository, SimulatedRun, ann};
 
-/// A playbook of a user, which says nothing about applications.
+/// A playbook of a user, which says nothing about workloads.
 const REBOOT: &str = r#"
 playbook "Reboot the workers"
 
@@ -201,7 +201,7 @@ impl Trial {
         all
     }
 
-    /// Follows the number of ready pods of an application. Returns a function for the lowest one so far.
+    /// Follows the number of ready pods of a workload. Returns a function for the lowest one so far.
     fn lowest(&self, app: &'static str) -> impl Fn() -> usize + use<> {
         let seen = self.follow(move |world| ready(world, app));
         move || *lock(&seen).iter().min().unwrap()
@@ -260,7 +260,7 @@ impl Trial {
     }
 }
 
-/// Returns the pods of an application that are not ending.
+/// Returns the pods of a workload that are not ending.
 fn pods(world: &World, app: &str) -> Vec<Arc<Value>> {
     let own = world.store.list("pods").filter(|pod| pod["metadata"]["labels"]["app"] == app);
     own.filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()).cloned().collect()

@@ -59,7 +59,7 @@ fn the_old_setting_is_still_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_waits_for_the_applications_that_it_holds() {
+async fn a_node_waits_for_the_workloads_that_it_holds() {
     // Its budget would let two pods be missing.
     let database =
         r#"name = "db", replicas = 3, one_per_node = true, pools = ["w2", "w3", "w5"], startup = "8m""#;

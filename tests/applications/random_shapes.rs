@@ -27,7 +27,7 @@ fn random_cluster(seed: u64) -> (String, String) {
         );
         let has_pool = random.bool();
         shape.extend(has_pool.then(|| format!("pools = [\"{pool}\"]\n")));
-        // The budget of an application with a single node would block the run.
+        // The budget of a workload with a single node would block the run.
         if replicas > 1 && (nodes > 1 || !has_pool) && random.usize(..5) < 2 {
             let most = random.choice([1, 1, 2]).unwrap();
             shape += &format!("[[budget]]\nname = \"app{number}\"\nmax_unavailable = {most}\n");
@@ -42,7 +42,7 @@ fn random_cluster(seed: u64) -> (String, String) {
 /// The results for the forecast benchmark in `benches/README.md`.
 #[derive(Debug, Default)]
 struct Totals {
-    /// The applications for which the forecast has one number.
+    /// The workloads for which the forecast has one number.
     exact: usize,
     ranges: usize,
     /// The ranges whose expected number the run has had.

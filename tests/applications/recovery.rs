@@ -117,19 +117,20 @@ async fn a_new_bad_condition_or_taint_is_not_healthy() {
             .unwrap()
             .push(json!({ "type": "KernelDeadlock", "status": "True" }));
     };
-    for (harm, text) in [
+    for (downtime, text) in [
         (taint, "a new taint: example.com/no-storage:NoSchedule"),
         (condition, "a new condition: KernelDeadlock"),
     ] {
         let cluster = shape(2, &[r#"name = "web", replicas = 2"#]);
         let trial = Trial::new(&cluster).await;
-        trial.at_cordon("w1", move |world| drop(world.store.update("nodes", "", "w1", harm)));
+        trial.at_cordon("w1", move |world| drop(world.store.update("nodes", "", "w1", downtime)));
         assert_eq!(trial.begin().await, Outcome::Paused);
         assert!(trial.world(|world| is_cordoned(world, "w1") && !is_cordoned(world, "w2")));
         trial.status_has(&[text]);
 
         let trial =
-            Trial::prepared(&cluster, &[], |world| drop(world.store.update("nodes", "", "w1", harm))).await;
+            Trial::prepared(&cluster, &[], |world| drop(world.store.update("nodes", "", "w1", downtime)))
+                .await;
         assert_eq!(trial.begin().await, Outcome::Done, "the node had {text} before");
     }
 }
@@ -183,7 +184,7 @@ async fn a_resumed_run_keeps_the_promise_after_a_kill_at_any_change() {
 #[tokio::test(start_paused = true)]
 async fn the_run_of_an_older_version_continues_as_it_began() {
     let mut trial = Trial::prepared(&shape(4, &[DOOMED]), &[("batch", "1")], |_| ()).await;
-    trial.run.stored.plan.applications = None;
+    trial.run.stored.plan.workloads = None;
     assert_eq!(trial.begin().await, Outcome::Done);
     assert!(!trial.journal().contains("applications_noted"));
 }
@@ -232,8 +233,8 @@ async fn a_drain_that_a_budget_blocks_blames_the_workload() {
     assert_eq!(trial.begin().await, Outcome::Paused);
 
     let status = trial.kup.run("status --json").json().remove(0);
-    let culprit = &status["culprits"][0];
-    assert_eq!((&culprit["name"], &culprit["blocks"]), (&json!("shop/Deployment/web"), &json!("w1")));
+    let root_cause = &status["culprits"][0];
+    assert_eq!((&root_cause["name"], &root_cause["blocks"]), (&json!("shop/Deployment/web"), &json!("w1")));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The soak after a canary tests real pods, and ends at the first regression.
 
-use engine::soak::Phase;
+use engine::soak::SoakPhase;
 use serde_json::json;
 use sim::world::{ActiveFault, FaultKind};
 
@@ -41,7 +41,7 @@ fn tainted(world: &World) -> usize {
 }
 
 /// Returns the messages of all reports with a phase.
-fn said(trial: &Trial, phase: Phase) -> String {
+fn said(trial: &Trial, phase: SoakPhase) -> String {
     let reports = trial.run.events(&trial.store).into_iter().filter_map(|event| match event {
         Event::CanarySoak(report) if report.phase == phase => Some(report.message),
         _ => None,
@@ -50,9 +50,9 @@ fn said(trial: &Trial, phase: Phase) -> String {
 }
 
 #[track_caller]
-fn has_said(trial: &Trial, phase: Phase, text: &str) {
+fn has_said(trial: &Trial, phase: SoakPhase, text: &str) {
     let all = said(trial, phase);
-    assert!(all.contains(text), "{all}\n{}", said(trial, Phase::Moving));
+    assert!(all.contains(text), "{all}\n{}", said(trial, SoakPhase::Moving));
 }
 
 /// Returns a function for the number of pods that `web` has got before w2 was cordoned.
@@ -103,8 +103,8 @@ async fn only_the_setting_evicts_an_extra_pod() {
         let new_pods = new_pods(&trial);
         trial.expect(trial.begin().await, Outcome::Done);
         assert_eq!((new_pods(), trial.world(|world| tainted(world))), (pods, 0));
-        has_said(&trial, Phase::Started, text);
-        has_said(&trial, Phase::Passed, "w1 passed the node test again");
+        has_said(&trial, SoakPhase::Started, text);
+        has_said(&trial, SoakPhase::Passed, "w1 passed the node test again");
     }
 }
 
@@ -120,8 +120,8 @@ async fn pods_move_once_for_all_canaries_and_before_the_question() {
     let given = &[("canary_pods", "true"), ("canaries", "2"), ("time", "0s"), ("question", "Healthy?")];
     let trial = Trial::of(SOAK, &shape(3, &[WEB]), given, |_| ()).await;
     trial.expect(trial.begin().await, Outcome::Done);
-    assert_eq!(said(&trial, Phase::Moving).lines().count(), 1);
-    has_said(&trial, Phase::Started, "w1, w2 run pods of");
+    assert_eq!(said(&trial, SoakPhase::Moving).lines().count(), 1);
+    has_said(&trial, SoakPhase::Started, "w1, w2 run pods of");
     assert!(trial.journal().rfind("canary_soak") < trial.journal().find("approval_asked"));
 }
 
@@ -139,9 +139,9 @@ async fn stateful_and_single_pods_stay() {
         },
     );
     trial.begin().await;
-    has_said(&trial, Phase::Moving, "not moved (not a Deployment): StatefulSet shop/db");
-    has_said(&trial, Phase::Moving, "not moved (single replica): Deployment shop/web");
-    has_said(&trial, Phase::Moving, "not moved (persistent storage): Deployment shop/files");
+    has_said(&trial, SoakPhase::Moving, "not moved (not a Deployment): StatefulSet shop/db");
+    has_said(&trial, SoakPhase::Moving, "not moved (single replica): Deployment shop/web");
+    has_said(&trial, SoakPhase::Moving, "not moved (persistent storage): Deployment shop/files");
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,7 +159,7 @@ async fn a_pdb_keeps_its_pod_and_the_soak_goes_on() {
     let new_pods = new_pods(&trial);
 
     trial.expect(trial.begin().await, Outcome::Done);
-    has_said(&trial, Phase::Started, "not moved (PDB shop/web");
+    has_said(&trial, SoakPhase::Started, "not moved (PDB shop/web");
     assert_eq!(new_pods(), 1);
 }
 
@@ -174,7 +174,7 @@ async fn a_pod_that_lands_elsewhere_is_reported_and_not_evicted_again() {
     let new_pods = new_pods(&trial);
 
     trial.expect(trial.begin().await, Outcome::Done);
-    has_said(&trial, Phase::Started, "scheduled on w2 instead");
+    has_said(&trial, SoakPhase::Started, "scheduled on w2 instead");
     assert_eq!(new_pods(), 2);
 }
 
@@ -215,9 +215,9 @@ async fn the_node_test_is_repeated_with_its_baseline() {
 #[tokio::test(start_paused = true)]
 async fn the_next_node_replaces_an_excluded_canary() {
     let trial = failed_last_test().await;
-    trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+    trial.record(Event::NodeExcluded { node: "w1".into(), by: "ann".into(), why: String::new() });
     trial.expect(trial.resume().await, Outcome::Done);
-    has_said(&trial, Phase::Passed, "w2 passed the node test again");
+    has_said(&trial, SoakPhase::Passed, "w2 passed the node test again");
 }
 
 /// Kills kup a number of half seconds after its first taint.
@@ -242,7 +242,7 @@ async fn a_killed_run_evicts_each_pod_once_and_leaves_no_taint() {
         kill_while_moving(&trial, delay).await;
         trial.expect(trial.resume().await, Outcome::Done);
         assert_eq!((new_pods(), trial.world(|world| tainted(world))), (2, 0), "{delay}");
-        has_said(&trial, Phase::Started, "moved to w1");
+        has_said(&trial, SoakPhase::Started, "moved to w1");
     }
 }
 
@@ -264,7 +264,7 @@ async fn the_taints_of_move_once_outlast_the_move() {
     let trial = Trial::of(upgrade, &shape(3, &[r#"name = "web", replicas = 3"#]), given, |_| ()).await;
     let seen = trial.follow(|world| (is_cordoned(world, "w2"), tainted(world)));
     trial.expect(trial.begin().await, Outcome::Done);
-    has_said(&trial, Phase::Started, "moved to w1");
+    has_said(&trial, SoakPhase::Started, "moved to w1");
     assert!(lock(&seen).contains(&(true, 1)));
 }
 

@@ -1,4 +1,4 @@
-//! `kup status` says how old its data about applications is.
+//! `kup status` says how old its data about workloads is.
 
 use super::*;
 use crate::support::terminal::Terminal;

@@ -46,7 +46,7 @@ async fn a_setting_or_an_annotation_asks_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_pods_never_run_if_the_application_cannot_have_this() {
+async fn two_pods_never_run_if_the_workload_cannot_have_this() {
     let volume = |claim: &str| {
         let volumes = json!([{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }]);
         json!({ "spec": { "template": { "spec": { "volumes": volumes } } } })

@@ -12,7 +12,7 @@ const SEARCHES: [&str; 7] =
 
 /// These files read what an older kup has stored without its values.
 const OLD_JOURNALS: &[&str] =
-    &["engine/src/exceptions.rs", "engine/src/problem/reason.rs", "operations/src/record/culprits.rs"];
+    &["engine/src/exceptions.rs", "engine/src/problem/reason.rs", "operations/src/record/root_causes.rs"];
 
 /// These files only shorten, label or complete a sentence, or keep it from appearing twice.
 const DISPLAY: &[&str] = &[
@@ -24,7 +24,7 @@ const DISPLAY: &[&str] = &[
     "runtime/src/script/functions.rs",
     "src/report/ending.rs",
     "src/report/text.rs",
-    "stdlib/src/host/cause.rs",
+    "stdlib/src/host/log_cause.rs",
     "stdlib/src/node/drain/pass.rs",
     "stdlib/src/packages/mod.rs",
 ];

@@ -7,7 +7,7 @@ use super::code;
 /// The files above the engine that need the names of verbs, because no header tells these from others.
 const NAMED_VERBS: &[(&str, &[&str])] = &[
     // This check reports a wrong address with its step, so planning does not report it before.
-    ("operations/src/plan/applications.rs", &["check addresses"]),
+    ("operations/src/plan/workload_settings.rs", &["check addresses"]),
     // Of all checks, only this one is certain to fail again after a downgrade.
     ("src/run/downgrades.rs", &["check versions"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
-use dsl::program::{Kind, Program};
+use dsl::program::{Program, VerbKind};
 use dsl::value::Value;
 use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
@@ -159,22 +159,22 @@ impl<'u> Trial<'u> {
         cluster.fails = failing.map(|id| plan.step(id).key.clone());
         let worker =
             failing.and_then(|id| plan.lane_node(plan.step(id).scope)).filter(|node| WORKERS.contains(node));
-        let mut left_out = None;
+        let mut excluded = None;
         let mut events = Vec::new();
         let mut outcome = cluster.run(&plan, &mut events, None, random);
         if outcome == Some(Outcome::Paused) && failing.is_some() && cluster.fails.is_none() {
-            left_out = worker.filter(|_| random.below(2) == 0);
-            let decision = left_out.map(|node| Input::ExcludeNode {
+            excluded = worker.filter(|_| random.below(2) == 0);
+            let decision = excluded.map(|node| Input::ExcludeNode {
                 node: node.into(),
                 by: "ann".into(),
                 why: String::new(),
             });
-            self.seen.push(if left_out.is_some() { "left out" } else { "resumed" }.into());
+            self.seen.push(if excluded.is_some() { "left out" } else { "resumed" }.into());
             outcome = cluster.run(&plan, &mut events, decision, random);
         }
         self.read(&plan, &events, outcome, None);
 
-        if let Some(node) = left_out {
+        if let Some(node) = excluded {
             self.finish(node, &Story::new(&plan, &events), &mut cluster, random);
         }
         self.mistakes.extend(cluster.records.iter().map(|record| format!("the record of {record} is left")));
@@ -247,7 +247,7 @@ fn failing_step(plan: &Plan, random: &mut Random) -> Option<StepId> {
         let step = plan.step(*id);
         let is_on_worker = plan.lane_node(step.scope).is_some_and(|node| WORKERS.contains(&node));
         match kind {
-            0 => step.work.is_wanted() && matches!(step.kind, Kind::Command | Kind::Query),
+            0 => step.work.is_wanted() && matches!(step.kind, VerbKind::Command | VerbKind::Query),
             1 => step.changes() && is_on_worker && !step.only_downloads() && !plan.is_attached(*id),
             _ => false,
         }
@@ -256,7 +256,7 @@ fn failing_step(plan: &Plan, random: &mut Random) -> Option<StepId> {
     (!steps.is_empty()).then(|| pick(random, &steps))
 }
 
-/// Returns the nodes for which two plans differ in a step, a gate, a batch or a setting for applications.
+/// Returns the nodes for which two plans differ in a step, a gate, a batch or a setting for workloads.
 fn changed_nodes(a: &Plan, b: &Plan) -> BTreeSet<String> {
     fn gates(plan: &Plan, id: StepId) -> (Vec<&String>, Option<&String>) {
         let around = plan.around(plan.step(id).scope).map(Gate::Scope);
@@ -272,7 +272,7 @@ fn changed_nodes(a: &Plan, b: &Plan) -> BTreeSet<String> {
     let mut changed = BTreeSet::new();
     for id in a.ids() {
         let Some(node) = a.subject(id) else { continue };
-        let settings = [a, b].map(|plan| plan.applications.as_ref().unwrap().of_nodes.get(node));
+        let settings = [a, b].map(|plan| plan.workloads.as_ref().unwrap().of_nodes.get(node));
         if a.steps.len() != b.steps.len()
             || a.step(id) != b.step(id)
             || gates(a, id) != gates(b, id)

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::Event;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 
@@ -78,12 +78,12 @@ pub(super) struct Story<'s> {
     /// The places in the journal at which each step has done its work.
     worked: HashMap<StepId, Vec<usize>>,
     /// The node that a user has left out.
-    left_out: Option<&'s str>,
+    excluded: Option<&'s str>,
 }
 
 impl<'s> Story<'s> {
     pub(super) fn new(plan: &'s Plan, events: &'s [Event]) -> Story<'s> {
-        let mut story = Story { plan, events, worked: HashMap::new(), left_out: None };
+        let mut story = Story { plan, events, worked: HashMap::new(), excluded: None };
         let mut started = BTreeSet::new();
         for (place, event) in events.iter().enumerate() {
             match event {
@@ -91,7 +91,7 @@ impl<'s> Story<'s> {
                 Event::StepDone { step, .. } if started.remove(step) => {
                     story.worked.entry(*step).or_default().push(place)
                 }
-                Event::NodeLeftOut { node, .. } => story.left_out = Some(node),
+                Event::NodeExcluded { node, .. } => story.excluded = Some(node),
                 _ => {}
             }
         }
@@ -104,7 +104,7 @@ impl<'s> Story<'s> {
         for (id, worked) in &self.worked {
             let step = self.plan.step(*id);
             if let Some(block) = self.plan.attached_block(step.scope)
-                && matches!(step.kind, Kind::Command | Kind::Query)
+                && matches!(step.kind, VerbKind::Command | VerbKind::Query)
                 && (block.attachment, block.is_after) == (index, is_after)
                 && node.map_or(block.subject.starts_with("stage "), |node| node == block.subject)
             {
@@ -135,8 +135,8 @@ impl<'s> Story<'s> {
         let steps =
             if point.steps.iter().any(|id| plan.step(*id).can_change()) { &point.steps } else { &own };
         let is_open = |id: &StepId| {
-            let is_left_out = self.left_out.is_some() && plan.subject(*id) == self.left_out;
-            plan.step(*id).changes() && (plan.step(*id).maybe || is_left_out)
+            let is_excluded = self.excluded.is_some() && plan.subject(*id) == self.excluded;
+            plan.step(*id).changes() && (plan.step(*id).maybe || is_excluded)
         };
         let is_decided_against = |id: &StepId| {
             let is_false = |when| {
@@ -182,10 +182,10 @@ impl<'s> Story<'s> {
     pub(super) fn mistakes_of_steps(&self, index: usize, block: &Block, owed: Option<&str>) -> Vec<String> {
         let mut points = points(self.plan, block);
         let mut nodes: BTreeSet<Option<String>> = points.iter().map(|point| point.node.clone()).collect();
-        nodes.retain(|node| node.is_none() || node.as_deref() != self.left_out);
+        nodes.retain(|node| node.is_none() || node.as_deref() != self.excluded);
         if block.point == "canary" {
             // Another lane takes the place of a canary that is left out.
-            if self.left_out.is_some() {
+            if self.excluded.is_some() {
                 return Vec::new();
             }
             self.keep_canaries(&mut points);
@@ -223,8 +223,8 @@ impl<'s> Story<'s> {
     }
 
     fn is_in_time(&self, point: &Point, block: &Block, is_after: bool, place: usize) -> bool {
-        // The applications can need the `after` of an outage.
-        let counts = |id: StepId| block.point != "outage" || self.plan.step(id).kind != Kind::Recovery;
+        // The workloads can need the `after` of an outage.
+        let counts = |id: StepId| block.point != "outage" || self.plan.step(id).kind != VerbKind::Recovery;
         let own = self.places(&point.steps, counts);
         own.iter().all(|worked| if is_after { *worked < place } else { place < *worked })
     }

@@ -204,7 +204,7 @@ fn a_failed_canary_stops_later_waves_until_a_person_has_looked() {
 }
 
 #[test]
-fn a_release_that_was_rolled_back_and_marked_as_bad_is_left_out() {
+fn a_release_that_was_rolled_back_and_marked_as_bad_is_excluded() {
     let fleet = in_wave(FLEET, "prod", &closed());
     let kup = kup(&fleet);
     kup.run("fleet apply").exits(0);

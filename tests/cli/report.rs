@@ -223,7 +223,7 @@ fn a_run_of_an_older_version_has_no_name_and_no_clock_times() {
 }
 
 #[test]
-fn the_end_of_a_run_says_what_a_node_that_was_left_out_holds_up() {
+fn the_end_of_a_run_says_what_a_node_that_was_excluded_holds_up() {
     let kup = Kup::new().with("c.toml", crate::support::stateless(1, 4));
     kup.run("run std/kubeadm-minor --yes --sim c.toml --set target=v1.34.2 --fault F56@w2").exits(3);
     let warning = "warning: wait healthy cluster: DaemonSet kube-system/kube-proxy";

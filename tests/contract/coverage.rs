@@ -106,7 +106,7 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
         let all = perform::perform(&ports, files().path(), text, &[]).await;
         verbs.extend(all.into_iter().map(|step| step.verb));
     });
-    let left_out: BTreeSet<&str> = operations::library::modules()
+    let excluded: BTreeSet<&str> = operations::library::modules()
         .iter()
         .filter(|(module, _)| ELSEWHERE.contains(module))
         .flat_map(|(_, text)| {
@@ -115,7 +115,7 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
         .chain(ALONE)
         .collect();
     let all: BTreeSet<&str> =
-        operations::library::actions().names().filter(|verb| !left_out.contains(verb)).collect();
+        operations::library::actions().names().filter(|verb| !excluded.contains(verb)).collect();
     let never: Vec<&&str> = all.iter().filter(|verb| !verbs.contains(**verb)).collect();
     assert!(never.is_empty(), "the tests do not use these verbs: {never:?}");
     let mut asked: BTreeSet<String> = entries.iter().flat_map(kinds).collect();

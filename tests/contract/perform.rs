@@ -53,7 +53,7 @@ pub(super) async fn perform(
     let plan = engine::plan::build(&program, &inventory, &params).expect("a plan");
     let actions = operations::library::actions();
     let mut all = Vec::new();
-    // The wait for applications needs the notes of a run.
+    // The wait for workloads needs the notes of a run.
     for step in
         plan.steps.iter().filter(|step| step.recovered_node().is_none() && step.tested_node().is_none())
     {
@@ -94,14 +94,14 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         timeout: std::time::Duration::from_millis(step.timeout),
         long: step.long,
         // The recording has the output of commands, but not the result of a file, which kup computes itself.
-        gives: step.kind != dsl::program::Kind::File,
+        gives: step.kind != dsl::program::VerbKind::File,
         result_use: Default::default(),
         again: false,
         has_new_settings: false,
         has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
-        applications: None,
+        workloads: None,
         node_tests: None,
     }
 }

@@ -19,7 +19,7 @@ use sim::{Cluster, Observer, Shape};
 use crate::support::simulation::{Given, JOIN, Job, LEAVE, SimulatedRun, planned, shipped};
 
 const TARGET: (&str, &str) = ("target", "v1.34.2");
-const SMOOTH: (&str, &str) = ("smooth", "true");
+const GRACEFUL_SHUTDOWN: (&str, &str) = ("smooth", "true");
 const MINOR: &str = "kubeadm-minor";
 const NODES: [&str; 3] = ["cp1", "cp2", "cp3"];
 const OWN_MEMBER: &str = "https://127.0.0.1:2379";
@@ -126,8 +126,8 @@ fn disturbed_clients(world: &World) -> Vec<String> {
 fn no_server_stops_while_it_has_clients() {
     let jobs: [(&str, Given); 5] = [
         (MINOR, &[TARGET, LEAVE, JOIN]),
-        (MINOR, &[TARGET, SMOOTH, ("way_back", "1m"), LEAVE, JOIN]),
-        ("kubeadm-patch", &[("target", "v1.33.5"), SMOOTH, LEAVE, JOIN]),
+        (MINOR, &[TARGET, GRACEFUL_SHUTDOWN, ("way_back", "1m"), LEAVE, JOIN]),
+        ("kubeadm-patch", &[("target", "v1.33.5"), GRACEFUL_SHUTDOWN, LEAVE, JOIN]),
         ("node-reboot", &[("always", "true"), LEAVE, JOIN]),
         ("certs-renew", &[("left", "320d"), LEAVE, JOIN]),
     ];
@@ -199,13 +199,13 @@ fn only_the_setting_changes_flags() {
         assert_eq!(configuration(&cluster), before.replace("v1.33.4", "v1.34.2"));
 
         // The cluster has the version already, and still gets the flags.
-        run(&cluster, MINOR, &[TARGET, SMOOTH]).await;
+        run(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN]).await;
         for node in NODES {
             assert_eq!(flag(&cluster, node, "etcd-servers"), [OWN_MEMBER]);
             assert_eq!(flag(&cluster, node, "shutdown-delay-duration"), ["7s"]);
             assert_eq!(flag(&cluster, node, "shutdown-watch-termination-grace-period"), ["2s"]);
         }
-        assert_eq!(run(&cluster, MINOR, &[TARGET, SMOOTH]).await, [""; 0]);
+        assert_eq!(run(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN]).await, [""; 0]);
     });
 }
 
@@ -233,7 +233,7 @@ fn the_values_of_the_user_win() {
             &cluster,
             &format!("- {{ op: add, path: /spec/containers/0/command/-, value: --{watches}=9s }}\n"),
         );
-        run(&cluster, MINOR, &[TARGET, SMOOTH, PATCHES]).await;
+        run(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN, PATCHES]).await;
         assert_eq!(flag(&cluster, "cp3", "shutdown-delay-duration"), ["20s"]);
         assert_eq!(flag(&cluster, "cp3", watches), ["9s"]);
         assert_eq!(flag(&cluster, "cp3", "etcd-servers"), [OWN_MEMBER]);
@@ -249,7 +249,7 @@ fn a_patch_that_counts_the_flags_refuses_the_setting() {
             &cluster,
             "- { op: replace, path: /spec/containers/0/command/3, value: --secure-port=6443 }\n",
         );
-        let said = blockers(&cluster, MINOR, &[TARGET, SMOOTH, PATCHES]).await;
+        let said = blockers(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN, PATCHES]).await;
         assert!(said.contains("kube-apiserver+json.yaml on cp1 patches a flag by index"), "{said}");
     });
 }
@@ -259,21 +259,21 @@ fn other_clusters_get_only_the_flags_that_help_them() {
     for shape in ["etcd = { hosts = 3 }", "components = \"kubespray\"\netcd = \"service\""] {
         sim::runtime().block_on(async {
             let cluster = cluster(shape);
-            run(&cluster, MINOR, &[TARGET, SMOOTH]).await;
+            run(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN]).await;
             assert_eq!(flag(&cluster, "cp2", "shutdown-delay-duration"), ["7s"], "{shape}");
             assert!(!configuration(&cluster).contains("etcd-servers"), "{shape}");
         });
     }
     sim::runtime().block_on(async {
         let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 7, Vec::new());
-        let changed = run(&cluster, MINOR, &[TARGET, SMOOTH, LEAVE, JOIN]).await;
+        let changed = run(&cluster, MINOR, &[TARGET, GRACEFUL_SHUTDOWN, LEAVE, JOIN]).await;
         assert!(!changed.iter().any(|key| key.contains("service")), "{changed:?}");
         assert!(!configuration(&cluster).contains("extraArgs"));
     });
 }
 
 #[test]
-fn a_later_run_brings_back_a_node_that_an_earlier_one_has_left_out_of_service() {
+fn a_later_run_brings_back_a_node_that_an_earlier_one_has_excluded_of_service() {
     sim::runtime().block_on(async {
         let cluster = cluster("virtual_address = \"keepalived\"");
         {

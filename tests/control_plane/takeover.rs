@@ -184,7 +184,7 @@ fn the_node_takes_its_address_back_by_itself_if_kup_is_killed_in_the_handover() 
 #[test]
 fn of_three_nodes_that_leave_at_once_one_keeps_the_address_and_its_clients() {
     const ALL: (&str, &str) = ("which", "cp1,cp2,cp3");
-    // The lock for all lanes belongs to the watch of the applications. Here, only a run with drains has it.
+    // The lock for all lanes belongs to the watch of the workloads. Here, only a run with drains has it.
     let jobs: [(Given, usize); 2] = [(&[ALL, LEAVE, JOIN, ("drains", "true")], 1), (&[ALL, LEAVE, JOIN], 3)];
     for (given, most) in jobs {
         sim::runtime().block_on(async {

@@ -10,7 +10,7 @@ mod playbooks;
 mod prediction;
 #[path = "../contract/mod.rs"]
 mod questions;
+mod rollback_window;
 mod sudo;
 mod support;
 mod upgrade;
-mod way_back;

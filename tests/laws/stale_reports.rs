@@ -106,7 +106,7 @@ fn no_node_is_drained_while_another_one_without_power_looks_ready() {
 }
 
 #[test]
-fn a_wait_for_an_application_does_not_believe_the_pods_of_a_node_without_power() {
+fn a_wait_for_a_workload_does_not_believe_the_pods_of_a_node_without_power() {
     let waits = [
         ("soak 16s", "wait rollout daemonset \"kube-proxy\" namespace=\"kube-system\" { timeout 30s }"),
         // Its first look only starts the watch.

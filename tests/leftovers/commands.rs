@@ -92,7 +92,7 @@ fn playbooks_that_need_no_ready_nodes_warn_of_leftovers() {
 }
 
 #[test]
-fn a_release_names_what_remains_on_a_node_that_it_leaves_out() {
+fn a_release_names_what_remains_on_a_node_that_it_excludes() {
     let kup = Kup::new();
     kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F23@w2 --yes").exits(3);
     kup.enter("abort --why 'no time' --yes").exits(0);

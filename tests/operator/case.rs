@@ -6,7 +6,7 @@ pub(super) const OLD: &str = "v1.36.8";
 pub(super) const NEW: &str = "v1.37.3";
 
 /// A database that starts slowly, and a web service, both without a budget. Only kup keeps their last pod.
-const APPLICATIONS: &str = r#"workload = [
+const WORKLOADS: &str = r#"workload = [
   { name = "db", namespace = "shop", kind = "StatefulSet", replicas = 2, startup = "90s" },
   { name = "web", namespace = "shop", replicas = 3, startup = "10s" },
 ]
@@ -38,7 +38,7 @@ const OF_SERVERS: [u8; 17] = [8, 11, 12, 13, 15, 16, 17, 18, 19, 20, 33, 36, 38,
 
 /// The faults that the operator never meets. F07 needs another upgrade, which no repair can replace. F48 and F49 need a managed
 /// cluster. F38 is a matter of time, and not of a step.
-const LEFT_OUT: [u8; 4] = [7, 38, 48, 49];
+const EXCLUDED: [u8; 4] = [7, 38, 48, 49];
 
 /// The faults that are in the API or affect all nodes. kup names a workload or the cluster for them, or the node that meets them first.
 const OF_THE_CLUSTER: [u8; 17] = [9, 17, 20, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 45, 47, 51, 55];
@@ -125,9 +125,9 @@ impl Case {
             10 => ("node-reboot --set always=true".to_string(), old, String::new()),
             _ => ("os-patch".to_string(), old, String::new()),
         };
-        let applications = if dice.bool() { APPLICATIONS } else { "" };
+        let workloads = if dice.bool() { WORKLOADS } else { "" };
         let shape = format!(
-            "{version}\ncontrol_plane = {servers}\npool = [{{ name = \"w\", count = {workers}{of_pool} }}]\n{applications}"
+            "{version}\ncontrol_plane = {servers}\npool = [{{ name = \"w\", count = {workers}{of_pool} }}]\n{workloads}"
         );
 
         let servers = names("cp", servers);
@@ -238,7 +238,7 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
 
 fn choose_fault(servers: &[String], workers: &[String], dice: &mut Rng) -> Fault {
     let all = 1..=sim::faults::FaultKind::seeded().count() as u8;
-    let mut codes: Vec<u8> = all.filter(|code| !LEFT_OUT.contains(code)).collect();
+    let mut codes: Vec<u8> = all.filter(|code| !EXCLUDED.contains(code)).collect();
     codes.extend(DURING_A_RUN.repeat(2));
     let code = codes[dice.usize(..codes.len())];
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use operations::environment::Environment;
 use operations::options::{GlobalOptions, RunOptions};
-use operations::{Context, Listener, Notice, PasswordSource};
+use operations::{CommandContext, Listener, Notice, PasswordSource};
 use serde_json::Value as Json;
 use sim::world::{World, lock};
 
@@ -45,9 +45,9 @@ impl PasswordSource for Nobody {
     }
 }
 
-pub(super) fn context(kup: &Kup) -> Context {
+pub(super) fn context(kup: &Kup) -> CommandContext {
     let global = GlobalOptions { state_dir: Some(kup.state()), ..GlobalOptions::default() };
-    Context { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) }
+    CommandContext { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) }
 }
 
 /// Looks at the cluster of its first run. The operator has `repaired` some nodes, and kup need not undo that. The last run has
@@ -78,7 +78,7 @@ pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Opt
         drop(world);
 
         repaired.iter().for_each(|node| start.repair(node));
-        differences.extend(sim::Baseline::of(&start).mistakes(cluster));
+        differences.extend(sim::ObserverBaseline::of(&start).mistakes(cluster));
         End { differences, unhealthy, without_power, last_pods }
     })
 }

@@ -13,7 +13,7 @@ impl Operator {
         self.judge_blame(screen)?;
         let Some(run) = screen.run.as_ref().filter(|_| screen.state() == "paused") else { return Ok(()) };
 
-        for (_, name) in screen.culprits() {
+        for (_, name) in screen.root_causes() {
             let is_left_behind =
                 self.left_behind.get(run).is_some_and(|all| all.iter().any(|one| one == name));
             if is_left_behind && !screen.lacks_room() && !screen.keeps_a_pod_for_a_dead_node() {
@@ -33,16 +33,16 @@ impl Operator {
                 fault.node == node || fault.is_of_the_cluster() || (is_server && fault.hits_another_server())
             })
         };
-        match screen.culprits().into_iter().find(|(kind, name)| *kind == "node" && !may_be_broken(name)) {
+        match screen.root_causes().into_iter().find(|(kind, name)| *kind == "node" && !may_be_broken(name)) {
             Some((_, node)) => Err(format!("kup blames {node}, which has no fault")),
             None => Ok(()),
         }
     }
 
-    /// Fails if the first run pauses with the servers of its culprit stopped, although the old kubelet would start them.
-    fn judge_servers(&self, culprit: &str) -> Result<(), Wrong> {
+    /// Fails if the first run pauses with the servers of its root cause stopped, although the old kubelet would start them.
+    fn judge_servers(&self, root_cause: &str) -> Result<(), Wrong> {
         let can_start = self.case.faults.iter().all(|fault| fault.spares_the_old_kubelet());
-        if !can_start || self.runs.len() > 1 || !self.case.servers.iter().any(|server| server == culprit) {
+        if !can_start || self.runs.len() > 1 || !self.case.servers.iter().any(|server| server == root_cause) {
             return Ok(());
         }
 

@@ -2,7 +2,7 @@
 //! or backwards, and kup must name everything that it leaves behind.
 //!
 //! Each seed has a cluster, a playbook and faults. At each stop, the operator enters a printed command in a new process, and may
-//! repair the culprit before. Sometimes kup is killed, or the operator aborts the run, or starts again without its journal.
+//! repair the root cause before. Sometimes kup is killed, or the operator aborts the run, or starts again without its journal.
 
 mod case;
 mod decisions;
@@ -32,7 +32,7 @@ const PATIENCE: usize = 25;
 /// A failure of the test, for a person.
 type Wrong = String;
 
-/// The action that a curious operator tries at a stop. If that is impossible, it repairs the culprit and continues.
+/// The action that a curious operator tries at a stop. If that is impossible, it repairs the root cause and continues.
 #[derive(Clone, Copy)]
 enum Idea {
     Continue,
@@ -101,7 +101,7 @@ struct Operator {
     /// The goals of the runs that change versions.
     goals: BTreeMap<String, Goal>,
     repaired: Vec<String>,
-    /// The culprits because of which the operator has left a node out, by run.
+    /// The root causes because of which the operator has left a node out, by run.
     left_behind: BTreeMap<String, Vec<String>>,
     /// How often the operator has left each stop with a repair. After that, the stop must not come again.
     visits: BTreeMap<String, usize>,
@@ -168,7 +168,7 @@ impl Operator {
             let events_before = self.runs.last().map_or(0, |run| self.journal(run).lines().count());
             let runs_before = self.runs.len();
             if let Some(run) = screen.run.clone().filter(|_| choice.name == "leave out") {
-                for (kind, name) in screen.culprits() {
+                for (kind, name) in screen.root_causes() {
                     // A second broken node can still stop the run.
                     let is_named = choice.command.split([' ', ',']).any(|word| word == name);
                     if kind == "workload" || (kind == "node" && is_named) {
@@ -208,7 +208,7 @@ impl Operator {
                 return Err(format!("kup says `{sign}`"));
             }
         }
-        // A check can block a new run while its culprit is not repaired. An old run must always take its commands.
+        // A check can block a new run while its root cause is not repaired. An old run must always take its commands.
         let is_blocked = verb == "run" && matches!(ran.code, 4 | 8);
         if !matches!(ran.code, 0 | 3 | 5 | 6) && !is_blocked {
             let whose = if choice.is_printed { "a printed" } else { "the operator's" };
@@ -480,17 +480,18 @@ impl Operator {
     /// Repairs what a screen names, and nothing else.
     fn repair(&mut self, screen: &Screen) {
         let mut nodes = Vec::new();
-        let culprits = screen.culprits();
+        let root_causes = screen.root_causes();
         if screen.run.is_none() {
             nodes.extend(self.case.nodes().filter(|node| screen.names(node)).cloned());
             if screen.names_the_servers() {
                 nodes.extend(self.case.servers.iter().cloned());
             }
         }
-        nodes.extend(culprits.iter().filter(|(kind, _)| *kind == "node").map(|(_, name)| name.to_string()));
+        nodes
+            .extend(root_causes.iter().filter(|(kind, _)| *kind == "node").map(|(_, name)| name.to_string()));
 
         // The simulator removes a broken workload or setting together with the faults of the node that it was given for.
-        if screen.run.is_none() || !culprits.is_empty() {
+        if screen.run.is_none() || !root_causes.is_empty() {
             let of_cluster = self.case.faults.iter().filter(|fault| fault.is_of_the_cluster());
             nodes.extend(of_cluster.map(|fault| fault.node.clone()));
         }

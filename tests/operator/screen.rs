@@ -68,8 +68,8 @@ impl Screen {
         self.run.is_some() && !self.is_over() && !matches!(self.state(), "paused" | "failed")
     }
 
-    /// Returns the culprits of the run, each with its kind and its name.
-    pub(super) fn culprits(&self) -> Vec<(&str, &str)> {
+    /// Returns the root causes of the run, each with its kind and its name.
+    pub(super) fn root_causes(&self) -> Vec<(&str, &str)> {
         let all = self.status["culprits"].as_array().into_iter().flatten();
         all.map(|one| (one["kind"].as_str().unwrap(), one["name"].as_str().unwrap())).collect()
     }
@@ -79,16 +79,16 @@ impl Screen {
         !self.lines_about(node).is_empty()
     }
 
-    /// Returns the lines of the result with the name of a node. The plan, the harm and the next commands do not count.
+    /// Returns the lines of the result with the name of a node. The plan, the downtime and the next commands do not count.
     pub(super) fn lines_about(&self, node: &str) -> Vec<&str> {
         let start = self.run.as_ref().and_then(|run| self.text.find(&format!("run {run}")));
         let mut lines = Vec::new();
-        let mut is_harm = false;
+        let mut is_disruptive = false;
         for line in self.text[start.unwrap_or(0)..].lines() {
-            is_harm = line == "harm:" || (is_harm && line.starts_with(' '));
+            is_disruptive = line == "harm:" || (is_disruptive && line.starts_with(' '));
             let is_command = line.starts_with("next: ") || line.starts_with("to accept ");
             let has_name = line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == node);
-            if has_name && !is_harm && !is_command {
+            if has_name && !is_disruptive && !is_command {
                 lines.push(line);
             }
         }
@@ -126,7 +126,7 @@ impl Screen {
             return "overtaken".to_string();
         }
         let state = if self.text.contains("aborted") { "aborted" } else { self.state() };
-        match self.culprits().first() {
+        match self.root_causes().first() {
             Some((kind, _)) if state != "aborted" => format!("{state} by a {kind}"),
             Some(_) | None => state.to_string(),
         }

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use dsl::Checked;
+use dsl::CheckedProgram;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::plan::Plan;
-use operations::plan::planning::{PlanRequest, Refusal, plan};
+use operations::plan::planning::{PlanRefusal, PlanRequest, plan};
 use runtime::journal::Store;
 use runtime::port::{Command, Encryption, HttpMock, Output, Ports, Shell, ShellError, Shells};
-use runtime::script::Answer;
+use runtime::script::ScriptAnswer;
 
 use crate::support::service_hosts;
 use crate::support::simulation::{Job, SimulatedRun};
@@ -55,10 +55,10 @@ impl Probe {
 }
 
 impl HttpMock for Probe {
-    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<Answer> {
+    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<ScriptAnswer> {
         let usual = if self.mode == Mode::Hangs { 202 } else { 200 };
         let status = if self.fails(format!("{method} {url}")) { 503 } else { usual };
-        Some(Answer { status, ..Answer::default() })
+        Some(ScriptAnswer { status, ..ScriptAnswer::default() })
     }
 }
 
@@ -107,7 +107,7 @@ impl Shell for Host {
     }
 }
 
-pub(super) fn check(text: &str) -> Checked {
+pub(super) fn check(text: &str) -> CheckedProgram {
     operations::playbook::compile::check(Path::new("p.kup"), text, &[])
 }
 
@@ -127,7 +127,7 @@ pub(super) fn refusal(program: &Program) -> Option<&'static str> {
             needs_sudo: false,
         };
         match plan(&cluster.ports(), request).await.err()? {
-            Refusal::Playbook(found) => Some(found[0].code),
+            PlanRefusal::Playbook(found) => Some(found[0].code),
             other => panic!("{other:?}"),
         }
     })

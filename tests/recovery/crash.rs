@@ -30,7 +30,7 @@ const MAIN: &str = "kubeadm-minor";
 const VARIANTS: [Job; 3] = [
     Job { playbook: "node-replace", given: &[("old", "w1")], shape: "3+2@v1.33.4" },
     Job { playbook: "kubeadm-minor", given: ADDONS, shape: CILIUM },
-    WAY_BACK,
+    ROLLBACK_WINDOW,
 ];
 
 /// Playbooks that change something in every run.
@@ -158,7 +158,7 @@ fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
 }
 
 /// Upgrades with all that takes a control plane node out of service.
-const SMOOTH: [Job; 2] = [
+const GRACEFUL_SHUTDOWN: [Job; 2] = [
     Job {
         playbook: MAIN,
         given: &[("target", "v1.34.2"), ("smooth", "true"), LEAVE, JOIN],
@@ -178,7 +178,7 @@ fn variant_step() -> usize {
 
 #[test]
 fn no_kill_leaves_a_control_plane_node_out_of_service() {
-    for job in &SMOOTH {
+    for job in &GRACEFUL_SHUTDOWN {
         let program = shipped(job.playbook, "");
         let whole = undisturbed(job, &program);
         let is_left =
@@ -237,21 +237,21 @@ fn count(all: &[String], line: &str) -> usize {
 }
 
 /// An upgrade whose control plane first behaves like the old version.
-const WAY_BACK: Job = Job {
+const ROLLBACK_WINDOW: Job = Job {
     playbook: "kubeadm-minor",
     given: &[("target", "v1.34.2"), ("way_back", "1h")],
     shape: "3+1@v1.33.4",
 };
 
 /// The same with new flags, a load balancer and a virtual address.
-const SMOOTH_WAY_BACK: Job = Job {
+const GRACEFUL_ROLLBACK_WINDOW: Job = Job {
     playbook: "kubeadm-minor",
     given: &[("target", "v1.34.2"), ("way_back", "1h"), ("smooth", "true"), LEAVE, JOIN],
     shape: KUBE_VIP,
 };
 
 /// The other upgrades with a way back.
-const OTHER_WAYS_BACK: [Job; 3] = [
+const OTHER_ROLLBACK_WINDOWS: [Job; 3] = [
     Job {
         playbook: "kubeadm-hops",
         given: &[("target", "v1.34.2"), ("way_back", "1h")],
@@ -296,16 +296,16 @@ async fn settled(run: &SimulatedRun) -> Vec<String> {
 }
 
 #[test]
-fn an_upgrade_with_a_way_back_can_be_resumed_from_every_point() {
-    for job in &OTHER_WAYS_BACK {
+fn an_upgrade_with_a_rollback_window_can_be_resumed_from_every_point() {
+    for job in &OTHER_ROLLBACK_WINDOWS {
         let program = shipped(job.playbook, "");
         survives(job, &program, &undisturbed(job, &program), SPARSE, 1);
     }
 }
 
 #[test]
-fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
-    for job in [&WAY_BACK, &SMOOTH_WAY_BACK].into_iter().chain(&OTHER_WAYS_BACK) {
+fn a_rollback_window_leads_to_the_old_version_from_every_point_before_its_end() {
+    for job in [&ROLLBACK_WINDOW, &GRACEFUL_ROLLBACK_WINDOW].into_iter().chain(&OTHER_ROLLBACK_WINDOWS) {
         let program = shipped(job.playbook, "");
         let (before, begins, ends) = sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
@@ -323,8 +323,8 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
             };
             (before, at(&is_first), at(&|event| matches!(event, Event::ApprovalAsked { .. })))
         });
-        let is_smooth = job.given.contains(&LEAVE);
-        let most = if is_smooth { ends / variant_step() } else { 25 };
+        let is_graceful = job.given.contains(&LEAVE);
+        let most = if is_graceful { ends / variant_step() } else { 25 };
         let earlier = (begins..=ends).rev().step_by((ends - begins).div_ceil(most).max(1)).skip(1);
         let mut points = tier::sweep(earlier, 2);
         // Most users roll back at the approval, so every tier tries it.
@@ -349,13 +349,13 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
 }
 
 #[test]
-fn a_second_run_leaves_the_way_back_to_the_run_that_opened_it() {
-    let program = shipped(WAY_BACK.playbook, "");
+fn a_second_run_leaves_the_rollback_window_to_the_run_that_opened_it() {
+    let program = shipped(ROLLBACK_WINDOW.playbook, "");
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());
-        let before = settled(&SimulatedRun::new(&WAY_BACK, &program).await).await;
-        let whole = SimulatedRun::new(&WAY_BACK, &program).await;
+        let before = settled(&SimulatedRun::new(&ROLLBACK_WINDOW, &program).await).await;
+        let whole = SimulatedRun::new(&ROLLBACK_WINDOW, &program).await;
         assert_eq!(whole.begin(&store, None).await, Some(Outcome::Done));
         // The first node has new programs, and the others have not.
         let is_second = |event: &Event| match event {
@@ -367,12 +367,12 @@ fn a_second_run_leaves_the_way_back_to_the_run_that_opened_it() {
         let written = whole.events(&store).iter().position(is_second).unwrap();
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());
-        let run = SimulatedRun::new(&WAY_BACK, &program).await;
+        let run = SimulatedRun::new(&ROLLBACK_WINDOW, &program).await;
         let point = Point::Record { written, before_the_effects: true };
         assert_eq!(run.begin(&store, Some(point)).await, None);
 
         let folder = Path::new("/job");
-        let second = planned(&run.cluster, &run.ports, &program, WAY_BACK.given, &[], folder).await;
+        let second = planned(&run.cluster, &run.ports, &program, ROLLBACK_WINDOW.given, &[], folder).await;
         let said: Vec<String> = second
             .failed
             .blockers
@@ -385,7 +385,7 @@ fn a_second_run_leaves_the_way_back_to_the_run_that_opened_it() {
         let back = Input::Rollback { by: "ann".into(), why: String::new() };
         assert_eq!(run.resume(&store, &ann(), back).await, Outcome::Compensated);
         assert_eq!(settled(&run).await, before);
-        let third = planned(&run.cluster, &run.ports, &program, WAY_BACK.given, &[], folder).await;
+        let third = planned(&run.cluster, &run.ports, &program, ROLLBACK_WINDOW.given, &[], folder).await;
         assert!(third.failed.blockers.is_empty(), "{:?}", third.failed.blockers);
     });
 }

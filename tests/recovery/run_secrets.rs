@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
 use kube::client::Body;
-use runtime::journal::{Report, RunSecrets, SecretsError, Store, Writer};
+use runtime::journal::{RunSecrets, SecretsError, Store, WaitReport, Writer};
 use sim::{Cluster, Shape};
 use tower::{BoxError, service_fn};
 
@@ -96,7 +96,7 @@ fn journal(folder: &Path) -> Vec<u8> {
     std::fs::read(folder.join("journal.jsonl")).unwrap()
 }
 
-fn silent() -> Report {
+fn silent() -> WaitReport {
     Arc::new(|_: &str| {})
 }
 
@@ -204,7 +204,7 @@ fn a_run_has_one_living_process() {
         tokio::spawn(Writer::keep_alive(Arc::downgrade(&writer)));
         let said = Arc::new(Mutex::new(Vec::new()));
         let heard = said.clone();
-        let report: Report = Arc::new(move |text: &str| heard.lock().unwrap().push(text.to_string()));
+        let report: WaitReport = Arc::new(move |text: &str| heard.lock().unwrap().push(text.to_string()));
         let error = line.run().claim("two", "", report).await.err().unwrap();
         assert!(matches!(&error, SecretsError::Busy { writer, .. } if writer == "one"), "{error}");
         assert_eq!(said.lock().unwrap().concat(), "waiting for `one` to release this run");

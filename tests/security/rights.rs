@@ -13,7 +13,7 @@ use engine::scheduler::{Input, Scheduler};
 use http::{Request, Response, StatusCode};
 use indexmap::IndexMap;
 use kube::client::Body;
-use operations::library::access::{Access, Right, access};
+use operations::library::access::{RequiredAccess, Right, access};
 use runtime::driver::{self, Run};
 use runtime::journal::{Journal, Keys};
 use runtime::lock::Lock;
@@ -137,7 +137,7 @@ struct Asked {
 
 /// A cluster that allows only the granted API calls, and nodes that run only the granted programs as root.
 struct Guarded {
-    granted: Access,
+    granted: RequiredAccess,
     asked: Mutex<Asked>,
 }
 
@@ -357,7 +357,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
 
 #[tokio::test(start_paused = true)]
 async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
-    let mut granted = Access::default();
+    let mut granted = RequiredAccess::default();
     let mut used = Asked::default();
     for Job { playbook: name, given, .. } in playbooks::jobs_with(PARAMETERS, &[]) {
         let (outcome, guarded) = perform(name, given).await;

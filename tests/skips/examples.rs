@@ -224,7 +224,7 @@ fn unplanned_work_that_breaks_a_law_pauses_the_run() {
 }
 
 #[test]
-fn a_node_that_is_left_out_loses_its_whole_lane() {
+fn a_node_that_is_excluded_loses_its_whole_lane() {
     let steps = "after { run command \"tell ${node}\" on=local }; let role = read command \"role\"; run command \"fail\"; \
                  let state = read command \"state\"; when state == \"\" { run command \"cycle ${node} ${role}\" on=local }";
     let hook = "task tell (; node: node?) script \"\"\"\n  \"done\"\n\"\"\"\non node done { tell }\n";
@@ -241,7 +241,7 @@ fn a_node_that_is_left_out_loses_its_whole_lane() {
 }
 
 #[test]
-fn the_local_changes_that_remain_for_a_node_that_is_left_out_are_listed() {
+fn the_local_changes_that_remain_for_a_node_that_is_excluded_are_listed() {
     let steps = "run command \"detach ${node}\" on=local; run command \"fail\"; run command \"attach ${node}\" on=local";
     let paused = run(&workers("", steps), &answer("fail", "code = 1\nnode = \"w2\""), 3);
     let resumed = paused.kup.run("resume --without w2 --yes").exits(0);

@@ -19,7 +19,7 @@ use engine::plan::{self, Plan};
 use runtime::journal::Store;
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use runtime::secret::{SecretSource, Secrets};
-use stdlib::hosts::Host;
+use stdlib::hosts::HostEntry;
 
 use crate::support::simulation::{Job, SimulatedRun, shipped};
 
@@ -187,7 +187,7 @@ impl Clock for Still {
     async fn sleep(&self, _: Duration) {}
 }
 
-fn hosts(number: usize) -> Vec<Host> {
+fn hosts(number: usize) -> Vec<HostEntry> {
     stdlib::hosts::parse(&lines(number, |i| format!("[[host]]\nname = \"host-{i}\""))).unwrap()
 }
 

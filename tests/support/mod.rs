@@ -47,20 +47,20 @@ pub(crate) fn snapshot() -> Vec<u8> {
 }
 
 /// Returns the hosts file for a simulated cluster whose etcd is a service.
-pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts::Host>> {
+pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts::HostEntry>> {
     let shape = sim::world::lock(&cluster.world).shape.clone();
     if !shape.has_cluster() {
-        let host = |name: String| stdlib::hosts::Host { ssh: name.clone(), name, ..Default::default() };
+        let host = |name: String| stdlib::hosts::HostEntry { ssh: name.clone(), name, ..Default::default() };
         return Some(shape.hosts.into_iter().map(host).collect());
     }
     let names = shape.etcd_services();
     let is_server = shape.components == sim::Components::HardWay && shape.external_etcd().is_none();
-    let server = is_server.then_some(stdlib::hosts::Role::ControlPlane);
-    let host = |name: String| stdlib::hosts::Host {
+    let server = is_server.then_some(stdlib::hosts::HostRole::ControlPlane);
+    let host = |name: String| stdlib::hosts::HostEntry {
         ssh: name.clone(),
         name,
-        roles: server.into_iter().chain([stdlib::hosts::Role::Etcd]).collect(),
-        ..stdlib::hosts::Host::default()
+        roles: server.into_iter().chain([stdlib::hosts::HostRole::Etcd]).collect(),
+        ..stdlib::hosts::HostEntry::default()
     };
     (!names.is_empty()).then(|| names.into_iter().map(host).collect())
 }

@@ -17,7 +17,7 @@ use engine::params::GivenValue;
 use engine::scheduler::{Input, Scheduler};
 use operations::plan::planning::{PlanRequest, Planned};
 use runtime::driver::{self, Run, RunError};
-use runtime::journal::{Header, Journal, Keys, Storage, Store, StoredPlan};
+use runtime::journal::{Journal, JournalHeader, Keys, Storage, Store, StoredPlan};
 use runtime::lock::{Lock, LockOwner};
 use runtime::port::Ports;
 use runtime::secret::{SecretSource, Secrets};
@@ -216,7 +216,7 @@ pub(crate) struct SimulatedRun {
     pub(crate) stored: StoredPlan,
     /// The ID of the run.
     pub(crate) run: &'static str,
-    /// Whether the run measures which applications are down, as the command does.
+    /// Whether the run measures which workloads are down, as the command does.
     pub(crate) measures: bool,
     /// Whether a user is present, who approves everything. Otherwise the run pauses at an approval.
     pub(crate) is_attended: bool,
@@ -306,7 +306,7 @@ impl SimulatedRun {
     pub(crate) async fn begin(&self, store: &Store, point: Option<Point>) -> Option<Outcome> {
         let folder = store.create(self.run).unwrap();
         folder.save(&self.stored).unwrap();
-        let header = Header {
+        let header = JournalHeader {
             run: self.run.into(),
             cluster: self.stored.inventory.cluster.clone(),
             host: "laptop".into(),
@@ -314,7 +314,7 @@ impl SimulatedRun {
             started: "2026-11-21T12:03:05Z".into(),
             plan: self.stored.digest.clone(),
             seed: 7,
-            ..Header::default()
+            ..JournalHeader::default()
         };
         drop(folder.begin(&header, &self.stored.plan, false).unwrap());
         self.continue_until(store, Input::StartRun { by: "ann".into(), why: String::new() }, point).await
@@ -400,7 +400,7 @@ impl SimulatedRun {
         let run = Run {
             scheduler,
             journal,
-            actions: if self.measures { actions.measuring_harm() } else { actions },
+            actions: if self.measures { actions.measuring_downtime() } else { actions },
             session: session(self.run, &self.stored.playbook_dir, &self.ports, &self.stored.inventory),
         };
         *self.driven_since.lock().unwrap() = self.cluster.clock().now();

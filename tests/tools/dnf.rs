@@ -288,7 +288,7 @@ impl Shell for System {
 }
 
 #[test]
-fn a_system_update_with_dnf_leaves_out_excluded_packages() {
+fn a_system_update_with_dnf_excludes_excluded_packages() {
     let Some(system) = System::new() else { return };
     system.offers("repo", &[("openssl-libs", "1"), ("kernel-core", "1"), ("kubelet", "1.33.4")]);
     system.repository("");

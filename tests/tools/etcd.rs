@@ -215,7 +215,7 @@ impl Shell for Host {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        runtime::real::Local.fetch(&self.0.here(path), into, encryption).await
+        runtime::real::LocalHost.fetch(&self.0.here(path), into, encryption).await
     }
 }
 

@@ -65,7 +65,7 @@ fn hosts_of_ansible(list: &Json) -> BTreeSet<Host> {
 
 /// Returns the hosts in a hosts file.
 fn hosts_of_kup(file: &str) -> BTreeSet<Host> {
-    let host = |host: stdlib::hosts::Host| {
+    let host = |host: stdlib::hosts::HostEntry| {
         let groups = host.labels.keys().filter_map(|label| label.strip_prefix("group/"));
         let groups = groups.filter(|group| !IMPLICIT.contains(group)).map(String::from).collect();
         (host.name, host.ssh, groups)

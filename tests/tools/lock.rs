@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use futures::FutureExt;
 use runtime::lock::{Lock, LockOwner};
 use runtime::port::{Clock, Ports, Shell, Shells};
-use runtime::real::Local;
+use runtime::real::LocalHost;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -98,11 +98,11 @@ struct Here;
 
 impl Shells for Here {
     fn on(&self, _: &str) -> Arc<dyn Shell> {
-        Arc::new(Local)
+        Arc::new(LocalHost)
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(Local)
+        Arc::new(LocalHost)
     }
 }
 

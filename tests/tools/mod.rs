@@ -135,7 +135,7 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
-        applications: None,
+        workloads: None,
         node_tests: None,
     }
 }

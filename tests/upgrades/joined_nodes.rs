@@ -79,15 +79,15 @@ fn another_run_upgrades_only_the_worker_that_joined_during_the_first_one() {
 }
 
 /// Records that a user leaves a worker out of a run that was killed, as `kup resume --without` does.
-fn leave_out(node: &str, run: &SimulatedRun, store: &Store) {
+fn exclude(node: &str, run: &SimulatedRun, store: &Store) {
     let (mut journal, _) = store.open(Some(run.run)).unwrap().resume(&run.stored, false).unwrap();
-    let left_out = Event::NodeLeftOut { node: node.into(), by: "ann".into(), why: String::new() };
+    let excluded = Event::NodeExcluded { node: node.into(), by: "ann".into(), why: String::new() };
     let at = journal.last_at();
-    journal.append(&[(at, left_out)]).unwrap();
+    journal.append(&[(at, excluded)]).unwrap();
 }
 
 #[test]
-fn another_run_upgrades_only_the_worker_that_was_left_out_of_the_first_one() {
+fn another_run_upgrades_only_the_worker_that_was_excluded_of_the_first_one() {
     let job = Job { shape: "1+2@v1.33.4", ..UPGRADE };
     let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
@@ -96,7 +96,7 @@ fn another_run_upgrades_only_the_worker_that_was_left_out_of_the_first_one() {
         let first = SimulatedRun::new(&job, &program).await;
         let killed = Point::Record { written: 4, before_the_effects: true };
         assert_eq!(first.begin(&store, Some(killed)).await, None);
-        leave_out("w2", &first, &store);
+        exclude("w2", &first, &store);
         assert_eq!(first.resume(&store, &ann(), resumed()).await, Outcome::Done);
         first.store_command(&store, &job);
         let status = kup.run("status").exits(0).prints("left out: w2; once repaired, ");

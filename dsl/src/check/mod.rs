@@ -37,7 +37,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::ast;
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::lint::{Subject, lint};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Step, Task};
 use crate::source::{Loader, Sources};
@@ -54,7 +54,7 @@ pub(crate) use semantic_model::{FileKind, SemanticModel};
 
 /// The result of a check.
 #[derive(Debug)]
-pub struct Checked {
+pub struct CheckedProgram {
     /// All texts that were read. The playbook is file 0.
     pub sources: Sources,
     /// The program, if there are no errors.
@@ -67,21 +67,21 @@ pub struct Checked {
     pub diagnostics: Vec<Diagnostic>,
 }
 
-impl From<SemanticModel> for Checked {
-    fn from(model: SemanticModel) -> Checked {
+impl From<SemanticModel> for CheckedProgram {
+    fn from(model: SemanticModel) -> CheckedProgram {
         let SemanticModel { sources, program, is_tried, tests, diagnostics, .. } = model;
         let (program, tried) = if is_tried { (None, program) } else { (program, None) };
-        Checked { sources, program, tried, tests, diagnostics }
+        CheckedProgram { sources, program, tried, tests, diagnostics }
     }
 }
 
 /// Checks the playbook `root`. The modules in `prelude` are always in scope.
-pub fn check(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Checked {
+pub fn check(root: &str, loader: &dyn Loader, prelude: &[&str]) -> CheckedProgram {
     SemanticModel::of(root, loader, prelude, FileKind::Playbook).into()
 }
 
 /// Checks a playbook. If the file has no `playbook`, it is checked as a module.
-pub fn check_any(root: &str, loader: &dyn Loader, prelude: &[&str]) -> Checked {
+pub fn check_any(root: &str, loader: &dyn Loader, prelude: &[&str]) -> CheckedProgram {
     SemanticModel::of(root, loader, prelude, FileKind::Any).into()
 }
 
@@ -263,13 +263,13 @@ impl<'a> Checker<'a> {
         self.found.iter().any(|d| d.severity == Severity::Error)
     }
 
-    fn report(&mut self, problem: Problem<'_>, span: Span) {
+    fn report(&mut self, problem: PlaybookProblem<'_>, span: Span) {
         self.found.push(problem.at(span));
     }
 
     /// Reports a name that occurs a second time.
     fn duplicate(&mut self, what: &'static str, name: Span) {
-        self.report(Problem::Duplicate { what, name: self.text(name) }, name);
+        self.report(PlaybookProblem::Duplicate { what, name: self.text(name) }, name);
     }
 
     fn text(&self, span: Span) -> &'a str {
@@ -363,6 +363,6 @@ impl<'a> Checker<'a> {
 
     /// Returns the text of a string literal without interpolation.
     fn plain(&mut self, text: &ast::Expr, what: &'static str) -> Option<String> {
-        self.keep(text.literal_text().ok_or_else(|| Problem::NotLiteral(what).at(text.span)))
+        self.keep(text.literal_text().ok_or_else(|| PlaybookProblem::NotLiteral(what).at(text.span)))
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use crate::aliases;
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::playbook_test::{
-    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector,
-    Test, is_http_request,
+    Expectation, ExpectedCondition, ExpectedMessage, SHAPE, SelectedArgument, StepSelector, Test, TestAnswer,
+    TestJoin, TestLeave, is_http_request,
 };
 use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
 use crate::quantity::quantity;
@@ -23,13 +23,13 @@ use crate::vocabulary::variant;
 use super::expr::Frame;
 use super::load::{Files, Loaded, playbook_path};
 use super::step::{one_line, word};
-use super::{Checked, Checker, FileKind, Meaning, SemanticModel};
+use super::{CheckedProgram, Checker, FileKind, Meaning, SemanticModel};
 
 /// Words that look like the outcome of a step. After a verb, they are arguments.
 const NOT_OUTCOMES: [&str; 7] = ["run", "runs", "started", "done", "skip", "fail", "undo"];
 
 /// The playbooks that the tests of a file refer to, by path.
-pub(super) type Tested = HashMap<String, Checked>;
+pub(super) type Tested = HashMap<String, CheckedProgram>;
 
 /// The subject of a test.
 enum Subject {
@@ -75,7 +75,7 @@ impl<'a> Checker<'a> {
             let ast::Item::Test(test) = item else { continue };
             let name = self.plain(&test.name, "a test name").unwrap_or_default();
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "test", name: &name }, test.name.span);
+                self.report(PlaybookProblem::Duplicate { what: "test", name: &name }, test.name.span);
             }
             names.push(name.clone());
             let test = self.test(test, name, is_playbook);
@@ -95,7 +95,7 @@ impl<'a> Checker<'a> {
         // An `expect` with a syntax error was reported already.
         let is_expect = |line: &str| line.trim_start().starts_with("expect");
         if lines.expected.is_empty() && !self.text(written.block.span).lines().any(is_expect) {
-            self.report(Problem::NothingExpected, span);
+            self.report(PlaybookProblem::NothingExpected, span);
         }
 
         let (joins, leaves) = self.joins_and_leaves(&lines.nodes);
@@ -136,22 +136,22 @@ impl<'a> Checker<'a> {
         let root = &self.root().path;
         let has_steps = !test.block.stmts.is_empty();
         let subject = match test.lines.playbook {
-            Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
+            Some(span) if has_steps => Err(PlaybookProblem::TwoSubjects.at(span)),
             Some(span) => {
                 let path = playbook_path(root, self.text(span));
                 let checked = self.tested?.get(&path)?;
                 let broken = || {
                     let first =
                         checked.diagnostics.iter().find(|found| found.severity == Severity::Error).cloned();
-                    let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
-                    Problem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
+                    let why = first.unwrap_or_else(|| PlaybookProblem::NoPlaybook.of_file()).message;
+                    PlaybookProblem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
                 };
                 let other = checked.program.clone().ok_or_else(broken);
                 other.map(|other| (Subject::Other(Arc::new(other)), path))
             }
             None if has_steps => Ok((Subject::Steps(Box::new(stage)), root.clone())),
             None if is_playbook => Ok((Subject::File, root.clone())),
-            None => Err(Problem::NothingToTest.at(test.name.span)),
+            None => Err(PlaybookProblem::NothingToTest.at(test.name.span)),
         };
         self.keep(subject)
     }
@@ -163,22 +163,25 @@ impl<'a> Checker<'a> {
             let Some(name) = self.plain(host, "a hostname") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "host", name: &name }, host.span);
+                self.report(PlaybookProblem::Duplicate { what: "host", name: &name }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
-                self.report(Problem::invalid(&name, "is not a valid hostname"), host.span);
+                self.report(PlaybookProblem::invalid(&name, "is not a valid hostname"), host.span);
             }
             names.push(name);
         }
         (format!("hosts:{}", names.join(",")), ast::span_of(hosts))
     }
 
-    fn answer(&mut self, answer: &'a ast::Answer) -> Option<Answer> {
+    fn answer(&mut self, answer: &'a ast::TestAnswer) -> Option<TestAnswer> {
         let line = self.plain(&answer.line, "a command in a test");
         let output = self.plain(&answer.output, "command output in a test");
         let options = self.options("answer", &answer.options);
         let exit = match options.get(EXIT.name) {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
-                self.report(Problem::OutOfRange("the exit code must be between 0 and 255"), answer.line.span);
+                self.report(
+                    PlaybookProblem::OutOfRange("the exit code must be between 0 and 255"),
+                    answer.line.span,
+                );
                 0
             }),
             _ => 0,
@@ -190,15 +193,15 @@ impl<'a> Checker<'a> {
             }
             Some(_) => {
                 let rule = "`status` must be between 100 and 599, and only applies to a URL";
-                self.report(Problem::OutOfRange(rule), answer.line.span);
+                self.report(PlaybookProblem::OutOfRange(rule), answer.line.span);
                 0
             }
         };
         let node = answer.node.map(|node| self.text(node).to_string());
-        Some(Answer { line: line?, node, output: output?, code, after: time(&options) })
+        Some(TestAnswer { line: line?, node, output: output?, code, after: time(&options) })
     }
 
-    fn joins_and_leaves(&mut self, events: &'a [ast::NodeEvent]) -> (Vec<Join>, Vec<Leave>) {
+    fn joins_and_leaves(&mut self, events: &'a [ast::NodeEvent]) -> (Vec<TestJoin>, Vec<TestLeave>) {
         let mut joins = Vec::new();
         let mut leaves = Vec::new();
         for event in events {
@@ -208,7 +211,7 @@ impl<'a> Checker<'a> {
             let mut options = self.options(word, &event.options);
             let after = time(&options);
             if word == "leave" {
-                leaves.push(Leave { node, span, after });
+                leaves.push(TestLeave { node, span, after });
                 continue;
             }
             let pool = options.get(POOL.name).map(Value::to_string);
@@ -216,7 +219,7 @@ impl<'a> Checker<'a> {
                 Some(Value::Version(version)) => Some(version),
                 _ => None,
             };
-            joins.push(Join { node, span, pool, version, after });
+            joins.push(TestJoin { node, span, pool, version, after });
         }
         (joins, leaves)
     }
@@ -235,7 +238,7 @@ impl<'a> Checker<'a> {
                         self.duplicate("argument", *name);
                     }
                 }
-                Some(value) => self.report(Problem::NotLiteral("an option in a test"), value.span),
+                Some(value) => self.report(PlaybookProblem::NotLiteral("an option in a test"), value.span),
             }
         }
         options
@@ -272,7 +275,7 @@ impl<'a> Checker<'a> {
                 let value = self.joined(&Frame::default(), written, &params[index].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
-                    self.report(Problem::NotLiteral("a parameter value in a test"), whole);
+                    self.report(PlaybookProblem::NotLiteral("a parameter value in a test"), whole);
                 }
             }
 
@@ -287,7 +290,7 @@ impl<'a> Checker<'a> {
                 if is_required && !values.iter().any(|(name, _)| self.text(*name) == param.name) {
                     let ty = &param.ty.describe();
                     let example = &param.ty.example();
-                    self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
+                    self.report(PlaybookProblem::MissingTestParam { name: &param.name, ty, example }, test);
                 }
             }
         }
@@ -297,9 +300,9 @@ impl<'a> Checker<'a> {
     /// Checks an `expect` line of a test.
     fn expected(&mut self, expect: &'a Expect, span: Span, subject: &Subject) -> Option<Expectation> {
         let condition = match expect {
-            Expect::Plan(text) => Condition::Plan(self.plain(text, "a plan")?, text.span),
-            Expect::Changes(number) => Condition::Changes(self.number(*number)),
-            Expect::Failure(text) => Condition::Failure(self.plain(text, "a failure message")?),
+            Expect::Plan(text) => ExpectedCondition::Plan(self.plain(text, "a plan")?, text.span),
+            Expect::Changes(number) => ExpectedCondition::Changes(self.number(*number)),
+            Expect::Failure(text) => ExpectedCondition::Failure(self.plain(text, "a failure message")?),
             Expect::RunOutcome(word, message) => {
                 let message = match message {
                     None => ExpectedMessage::Anything,
@@ -308,19 +311,19 @@ impl<'a> Checker<'a> {
                     }
                     Some(text) => ExpectedMessage::Text(self.plain(text, "an outcome message")?),
                 };
-                Condition::RunOutcome(variant(self.text(*word))?, message)
+                ExpectedCondition::RunOutcome(variant(self.text(*word))?, message)
             }
-            Expect::Planned(steps) => Condition::Planned(self.selector(steps, subject)?),
+            Expect::Planned(steps) => ExpectedCondition::Planned(self.selector(steps, subject)?),
             Expect::NoStep(steps, word) => {
                 let outcome = word.and_then(|word| variant(self.text(word)));
-                Condition::NoStep(self.selector(steps, subject)?, outcome)
+                ExpectedCondition::NoStep(self.selector(steps, subject)?, outcome)
             }
             Expect::StepOutcome(steps, word) => {
-                Condition::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
+                ExpectedCondition::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
             }
             Expect::Before(first, second) => {
                 let first = self.selector(first, subject);
-                Condition::Before(first?, self.selector(second, subject)?)
+                ExpectedCondition::Before(first?, self.selector(second, subject)?)
             }
         };
         Some(Expectation { condition, span, text: one_line(self.text(span)) })
@@ -345,7 +348,7 @@ impl<'a> Checker<'a> {
             let words = words.join(" ");
             let names = tasks.iter().map(|task| task.shown(&task.name));
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
-            let problem = Problem::UnknownVerb(&words).at(steps.step.span);
+            let problem = PlaybookProblem::UnknownVerb(&words).at(steps.step.span);
             self.found.push(
                 problem.suggest(&words, names.chain(outcomes)).hint(
                     "valid outcomes are `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
@@ -405,7 +408,7 @@ impl<'a> Checker<'a> {
                     Some(_) | None => {
                         let expected = "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`";
                         let found = format!("`{}`", self.text(values[0].span));
-                        self.report(Problem::expected(expected, found), arg.span());
+                        self.report(PlaybookProblem::expected(expected, found), arg.span());
                         return None;
                     }
                 },
@@ -484,7 +487,10 @@ impl<'a> Checker<'a> {
         match quantity(text) {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
-                self.report(Problem::invalid(text, "is not a count; expected a number such as `3`"), span);
+                self.report(
+                    PlaybookProblem::invalid(text, "is not a count; expected a number such as `3`"),
+                    span,
+                );
                 0
             }
         }
@@ -544,19 +550,19 @@ pub(super) fn absent_verbs(test: &Test) -> Vec<Diagnostic> {
     let called: HashSet<&str> = test.program.called().map(|task| task.name.as_str()).collect();
     let absent = |expected: &Expectation| {
         let (first, second) = match &expected.condition {
-            Condition::Planned(steps)
-            | Condition::StepOutcome(steps, _)
-            | Condition::NoStep(steps, Some(_)) => (steps, None),
-            Condition::Before(first, second) => (first, Some(second)),
-            Condition::NoStep(_, None)
-            | Condition::Plan(..)
-            | Condition::Changes(_)
-            | Condition::Failure(_)
-            | Condition::RunOutcome(..) => return None,
+            ExpectedCondition::Planned(steps)
+            | ExpectedCondition::StepOutcome(steps, _)
+            | ExpectedCondition::NoStep(steps, Some(_)) => (steps, None),
+            ExpectedCondition::Before(first, second) => (first, Some(second)),
+            ExpectedCondition::NoStep(_, None)
+            | ExpectedCondition::Plan(..)
+            | ExpectedCondition::Changes(_)
+            | ExpectedCondition::Failure(_)
+            | ExpectedCondition::RunOutcome(..) => return None,
         };
         let mut verbs = std::iter::once(first).chain(second).map(|steps| &steps.verb);
         let verb = verbs.find(|verb| !called.contains(verb.as_str()))?;
-        Some(Problem::AbsentVerb(verb).at(expected.span))
+        Some(PlaybookProblem::AbsentVerb(verb).at(expected.span))
     };
     test.expected.iter().filter_map(absent).collect()
 }

@@ -10,7 +10,7 @@ pub(crate) struct References {
     pub(super) is_active: bool,
     pub(crate) all: Vec<Reference>,
     /// Task parameters, loop variables and results.
-    pub(crate) locals: Vec<Local>,
+    pub(crate) locals: Vec<LocalVariable>,
     /// The local variable in each slot of the current frame.
     pub(super) slots: Vec<Option<u32>>,
 }
@@ -59,7 +59,7 @@ pub(crate) enum Meaning {
 
 /// A variable that is in scope in a block.
 #[derive(Clone, Debug)]
-pub(crate) struct Local {
+pub(crate) struct LocalVariable {
     pub(crate) name: String,
     pub(crate) ty: Type,
     /// The position of the declaration.
@@ -94,6 +94,6 @@ impl References {
         }
         self.slots[slot] = Some(self.locals.len() as u32);
         self.add(span, Meaning::Local(self.locals.len() as u32));
-        self.locals.push(Local { name: name.to_string(), ty: ty.clone(), span, within });
+        self.locals.push(LocalVariable { name: name.to_string(), ty: ty.clone(), span, within });
     }
 }

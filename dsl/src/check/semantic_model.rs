@@ -3,12 +3,12 @@
 
 use super::load::{Files, Module, load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
-use super::references::{Local, Meaning, Reference};
+use super::references::{LocalVariable, Meaning, Reference};
 use super::{Checker, Verbs};
 use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{NO_PLAYBOOK, Problem};
+use crate::messages::{NO_PLAYBOOK, PlaybookProblem};
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Task};
 use crate::source::{Loader, Sources};
@@ -59,7 +59,7 @@ pub(crate) struct SemanticModel {
     /// variables.
     pub(crate) references: Vec<Reference>,
     /// The local variables: task parameters, loop variables and results.
-    pub(crate) locals: Vec<Local>,
+    pub(crate) locals: Vec<LocalVariable>,
     /// The modules that are shipped with kup.
     pub(crate) shipped: Vec<&'static str>,
     /// The verbs of these modules, each with its module. Only [`SemanticModel::for_editor`] reads them.
@@ -90,7 +90,7 @@ impl SemanticModel {
         let mut loaded = load(files, loader, may_be_module);
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
-            loaded.found.push(Problem::Empty.of_file());
+            loaded.found.push(PlaybookProblem::Empty.of_file());
         }
 
         let mut model = SemanticModel::default();

@@ -2,7 +2,7 @@
 
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
-use crate::messages::{Problem, name_list};
+use crate::messages::{PlaybookProblem, name_list};
 use crate::parse::program;
 use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
 use crate::span::Span;
@@ -40,7 +40,7 @@ impl<'a> Checker<'a> {
             let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
             let whole = [&[verb], args.as_slice()].concat().join(" ");
             let instead = format!("write `{whole}`");
-            let problem = Problem::foreign("steps are called without parentheses", instead);
+            let problem = PlaybookProblem::foreign("steps are called without parentheses", instead);
             // With several arguments, it is not certain which of them need a name.
             let sure = args.len() <= 1 && self.scopes[frame.module].contains_key(verb);
             return problem.at(values[0].span).replace(sure.then_some(&whole));
@@ -49,10 +49,10 @@ impl<'a> Checker<'a> {
             Some(Arg::Plain(values)) => values[0].span,
             Some(Arg::Named(name, _)) => *name,
             // The text before the block could not be parsed.
-            None => return Problem::Consequence.at(step.span),
+            None => return PlaybookProblem::Consequence.at(step.span),
         };
         let found = format!("`{}`", self.text(span));
-        Problem::expected("a verb such as `drain`", found).at(span)
+        PlaybookProblem::expected("a verb such as `drain`", found).at(span)
     }
 
     /// Explains the first words of a step, which name no verb, and proposes what was probably meant. `spans` has the place of
@@ -71,7 +71,7 @@ impl<'a> Checker<'a> {
         // The message names the words that the similar verb would replace, or else all up to the wrong one.
         let named_words = near.map_or((good_words + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good_words.min(named_words - 1)].to(spans[named_words - 1]);
-        let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
+        let unknown = |words: usize, at| PlaybookProblem::UnknownVerb(&typed[..words].join(" ")).at(at);
 
         // The line can be a command of a program, or the consequence of another error.
         if good_words == 0
@@ -80,7 +80,7 @@ impl<'a> Checker<'a> {
             return problem.at(spans[0]);
         }
         if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
-            return Problem::Consequence.at(span);
+            return PlaybookProblem::Consequence.at(span);
         }
 
         // The words can also be a synonym, or a verb of a shipped module.
@@ -197,10 +197,11 @@ fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
 }
 
 /// Recognizes a step that begins with the name of a program. There may be a verb for its command.
-fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem<'static>> {
+fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<PlaybookProblem<'static>> {
     let problem = program(typed[0])?;
     let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
-    let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));
+    let with_verb =
+        |verb| PlaybookProblem::foreign("kup has a verb for this command", format!("write `{verb}`"));
     Some(verbs.find(|verb| scope.contains_key(verb)).map_or(problem, with_verb))
 }
 
@@ -229,7 +230,7 @@ fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Di
         ["ignore_errors", ..] => ("failed steps cannot be ignored", IGNORE_ERRORS, None),
         _ => return None,
     };
-    Some(Problem::foreign(what, instead).at(first).replace(fix))
+    Some(PlaybookProblem::foreign(what, instead).at(first).replace(fix))
 }
 
 /// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.

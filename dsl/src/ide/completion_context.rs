@@ -1,7 +1,7 @@
 //! Determines what can be typed at a position of an unfinished text. It uses the tokens of the current item
 //! before this position.
 
-use crate::lexer::{Kind, Token, tokens};
+use crate::lexer::{Token, TokenKind, tokens};
 use crate::value::Type;
 use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
 
@@ -94,25 +94,25 @@ pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
     let mut start = byte;
     if let Some(last) = all.last().copied().filter(|last| !text[last.end()..byte].contains('\n')) {
         match last.kind {
-            Kind::Comment => return (Context::Nothing, byte),
+            TokenKind::Comment => return (Context::Nothing, byte),
             // `${` starts an expression. Everything else in a string is text.
-            Kind::OpenText => {
+            TokenKind::OpenText => {
                 let Some(at) = last.text.rfind("${").filter(|at| !last.text[*at..].contains('}')) else {
                     return (Context::Nothing, byte);
                 };
                 let mut inner = tokens(text, last.start + at + 2..byte);
-                let typed = inner.pop_if(|t| t.kind == Kind::Word && t.end() == byte);
+                let typed = inner.pop_if(|t| t.kind == TokenKind::Word && t.end() == byte);
                 return (expression(&inner, Purpose::Any), typed.map_or(byte, |t| t.start));
             }
-            Kind::Word | Kind::Quantity if last.end() == byte => {
+            TokenKind::Word | TokenKind::Quantity if last.end() == byte => {
                 start = last.start;
                 all.pop();
             }
-            Kind::Word | Kind::Quantity | Kind::Text | Kind::Infix | Kind::Mark => {}
+            TokenKind::Word | TokenKind::Quantity | TokenKind::Text | TokenKind::Infix | TokenKind::Mark => {}
         }
     }
     let is_new_line = all.last().is_some_and(|last| text[last.end()..start].contains('\n'));
-    all.retain(|t| t.kind != Kind::Comment);
+    all.retain(|t| t.kind != TokenKind::Comment);
     let context = context_after(text, begin, &all, start, is_new_line);
     // A path can contain characters that are separate tokens.
     if context == Context::Module {
@@ -152,7 +152,7 @@ fn context_after<'t>(
     let mut records: Vec<usize> = Vec::new();
     for (i, token) in all.iter().enumerate() {
         // A line that starts with `name=` continues the statement.
-        let is_argument = token.kind == Kind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
+        let is_argument = token.kind == TokenKind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
         if token.breaks > 0 && brackets == 0 && !is_argument {
             from = i;
         }
@@ -369,7 +369,7 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
 fn step<'t>(line: &[Token<'t>]) -> Context<'t> {
     let words = words(line);
     let last = words[words.len() - 1];
-    let plain = line.iter().take_while(|t| t.kind == Kind::Word).count();
+    let plain = line.iter().take_while(|t| t.kind == TokenKind::Word).count();
     // The name of the first argument is not part of the verb.
     let first = words.iter().position(|w| *w == "=");
     let verb = first.map_or(plain, |equals| plain.min(equals.saturating_sub(1)));

@@ -1,15 +1,15 @@
 //! K1001: a loop variable or a result that hides another name, or a task parameter that hides a set.
 
 use crate::ast::{self, Item};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::Set;
-use crate::scope::Scope;
+use crate::scope::NameScope;
 use crate::span::Span;
 
-use super::{Found, Subject};
+use super::{LintWarnings, Subject};
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
-    let mut scope = Scope::default();
+pub(super) fn check(subject: &Subject<'_>, found: &mut LintWarnings) {
+    let mut scope = NameScope::default();
     for set in Set::ALL {
         scope.push(set.name(), "the set");
     }
@@ -40,7 +40,12 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     }
 }
 
-fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Scope<'s, &str>, found: &mut Found) {
+fn within<'s>(
+    subject: &'s Subject<'_>,
+    block: &ast::Block,
+    scope: &mut NameScope<'s, &str>,
+    found: &mut LintWarnings,
+) {
     let outside = scope.len();
     for stmt in &block.stmts {
         let known = scope.len();
@@ -64,10 +69,10 @@ fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Scope<'s
     scope.truncate(outside);
 }
 
-fn report(subject: &Subject<'_>, span: Span, scope: &Scope<'_, &str>, found: &mut Found) {
+fn report(subject: &Subject<'_>, span: Span, scope: &NameScope<'_, &str>, found: &mut LintWarnings) {
     let name = subject.text(span);
     if let Some(what) = scope.get(name) {
-        found.push(Problem::HiddenName { name, what }.at(span));
+        found.push(PlaybookProblem::HiddenName { name, what }.at(span));
     }
 }
 

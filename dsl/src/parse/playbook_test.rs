@@ -4,7 +4,7 @@ use pest::iterators::{Pair, Pairs};
 
 use super::ast_builder::{Builder, next};
 use super::{Rule, syntax_error};
-use crate::ast::{Answer, Block, Expect, NodeEvent, StepSelector, Test, TestCluster, TestLines};
+use crate::ast::{Block, Expect, NodeEvent, StepSelector, Test, TestAnswer, TestCluster, TestLines};
 
 impl Builder<'_> {
     /// Builds a test from its name and its block.
@@ -53,11 +53,11 @@ impl Builder<'_> {
         }
     }
 
-    fn answer(&mut self, mut inner: Pairs<'_, Rule>) -> Answer {
+    fn answer(&mut self, mut inner: Pairs<'_, Rule>) -> TestAnswer {
         let line = self.atom(next(&mut inner));
         let node = inner.peek().filter(|p| p.as_rule() == Rule::word).map(|_| self.next_span(&mut inner));
         let output = self.atom(next(&mut inner));
-        Answer { line, node, output, options: inner.map(|p| self.named(p)).collect() }
+        TestAnswer { line, node, output, options: inner.map(|p| self.named(p)).collect() }
     }
 
     fn expect(&mut self, pair: Pair<'_, Rule>) -> Expect {

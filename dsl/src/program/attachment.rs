@@ -40,7 +40,7 @@ pub struct Attachment {
 /// The steps that record an unfinished `after`. Their arguments are the first two slots of their frame: the name of the
 /// attachment, and its node or its stage.
 #[derive(Clone, Debug)]
-pub struct Records {
+pub struct RecordingSteps {
     /// The step before the first change of a `before`.
     pub begin: Step,
     /// The last step of an `after`.

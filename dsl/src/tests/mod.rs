@@ -15,7 +15,7 @@ use expect_test::Expect;
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::source::{BadScript, LoadError, Loader, Sources};
-use crate::{Checked, check as check_program};
+use crate::{CheckedProgram, check as check_program};
 
 /// The shipped modules and the files of a test.
 pub(crate) struct Files<'t>(pub(crate) &'t [(&'t str, &'t str)]);
@@ -74,7 +74,7 @@ impl Loader for Files<'_> {
     }
 }
 
-pub(crate) fn run(files: &[(&str, &str)]) -> Checked {
+pub(crate) fn run(files: &[(&str, &str)]) -> CheckedProgram {
     check_program(files[0].0, &Files(files), &PRELUDE)
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn steps(text: &str, expect: Expect) {
     check(&format!("playbook \"p\"\nstage s {{\n{text}\n}}\n"), expect);
 }
 
-pub(crate) fn draw(checked: &Checked) -> String {
+pub(crate) fn draw(checked: &CheckedProgram) -> String {
     let mut out: String = checked.diagnostics.iter().map(|d| line(&checked.sources, d)).collect();
     if checked.program.is_some() {
         out.push_str("ok\n");

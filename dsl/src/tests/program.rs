@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use expect_test::{Expect, expect};
 
 use super::{check, run, steps};
-use crate::eval::{Env, Facts, eval};
-use crate::playbook_test::Answer;
+use crate::eval::{ClusterFacts, Env, eval};
+use crate::playbook_test::TestAnswer;
 use crate::program::{Expr, ExprKind, OnFailure, Program, Set, Stmt, TaskBody};
 use crate::value::{Type, Value, Version};
 
@@ -19,7 +19,7 @@ fn program(text: &str) -> Program {
 /// A cluster with two control plane nodes and three workers, one of which has GPUs.
 struct Cluster;
 
-impl Facts for Cluster {
+impl ClusterFacts for Cluster {
     fn set(&self, set: Set) -> Vec<String> {
         let names: &[&str] = match set {
             Set::Nodes => &["cp1", "cp2", "w1", "w2", "w3"],
@@ -251,7 +251,7 @@ fn a_test_describes_what_happens_on_its_nodes() {
     let line = "x".to_string();
     let node = Some("a".to_string());
     let output = "1".to_string();
-    assert_eq!(test.answers, [Answer { line, node, output, code: 2, after: 60_000 }]);
+    assert_eq!(test.answers, [TestAnswer { line, node, output, code: 2, after: 60_000 }]);
     assert_eq!(test.approved, ["go on?"]);
     let join = &test.joins[0];
     assert_eq!((join.node.as_str(), join.pool.as_deref(), join.after), ("w6", Some("web"), 120_000));

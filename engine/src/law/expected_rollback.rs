@@ -7,7 +7,7 @@ use petgraph::algo::toposort;
 use super::{server_names, undo_needs_drained};
 use crate::inventory::Inventory;
 use crate::plan::rollback::{
-    Analysis, Planner, Progress, Replays, RollbackStep, StepProgress, Undos, is_needless_restart,
+    Planner, Replays, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos, is_needless_restart,
 };
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, Work, service};
 
@@ -86,7 +86,7 @@ fn rollback_after(
         }
     }
 
-    let (analysis, servers) = (Analysis::of(plan), server_names(inventory));
+    let (analysis, servers) = (RollbackAnalysis::of(plan), server_names(inventory));
     Planner { plan, analysis: &analysis, progress: &run, servers: &servers, lane }
         .steps(&undos, Replays::default())
 }
@@ -98,7 +98,7 @@ struct ExpectedRun<'p> {
     cordoned: HashSet<&'p str>,
 }
 
-impl Progress for ExpectedRun<'_> {
+impl RunProgress for ExpectedRun<'_> {
     fn of_step(&self, id: StepId) -> StepProgress {
         let step = self.plan.step(id);
         let is_ruled_out = self.plan.whens(step.scope).any(|(_, branch)| branch.known() == Some(false));

@@ -12,6 +12,7 @@
 mod applies;
 mod conditions;
 mod departures;
+mod etcd_quorum;
 mod expected_rollback;
 mod facts;
 mod live;
@@ -20,7 +21,6 @@ mod order;
 mod out_of_service;
 mod outages;
 mod rollback;
-mod servers;
 #[cfg(test)]
 mod tests;
 mod versions;
@@ -28,11 +28,13 @@ mod versions;
 use std::collections::HashSet;
 
 pub use dsl::law::Law;
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::span::Span;
 
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
+pub(crate) use self::etcd_quorum::unanswered;
+pub use self::etcd_quorum::{ServerProblem, ServerSeverity, is_server, takes_server_away};
 pub use self::expected_rollback::{expected_rollback, expected_worker_rollback};
 use self::facts::Facts;
 pub(crate) use self::live::{
@@ -43,8 +45,6 @@ pub use self::live::{LiveCluster, LiveServer, held_without, must_go_back, needs_
 use self::order::Order;
 pub use self::out_of_service::OutOfService;
 use self::outages::Outages;
-pub(crate) use self::servers::unanswered;
-pub use self::servers::{ServerProblem, Severity, is_server, takes_server_away};
 use self::versions::Versions;
 use crate::claim::Name;
 pub use crate::component::is_combined;
@@ -121,7 +121,7 @@ pub(crate) fn server_names(inventory: &Inventory) -> HashSet<String> {
 }
 
 fn is_command(step: &Step) -> bool {
-    step.kind == Kind::Command
+    step.kind == VerbKind::Command
 }
 
 /// Returns the node on which a step can interrupt a service: it disrupts the node, runs a command on it, or writes the manifest
@@ -129,7 +129,7 @@ fn is_command(step: &Step) -> bool {
 pub fn interrupted(step: &Step) -> Option<&str> {
     // The kubelet restarts a static pod when its manifest changes.
     let writes_manifest = step.written_file().is_some_and(|path| path.starts_with(MANIFESTS));
-    let changes_services = matches!(step.kind, Kind::Command | Kind::Setup | Kind::Restart);
+    let changes_services = matches!(step.kind, VerbKind::Command | VerbKind::Setup | VerbKind::Restart);
     let interrupts = step.effect == Effect::DisruptsNode || changes_services || writes_manifest;
     step.node.as_deref().filter(|_| interrupts)
 }

@@ -74,7 +74,7 @@ impl OutOfService {
             | Event::StepSkipped { step, .. }
             | Event::UndoFailed { step, .. } => self.end(plan, *step),
             // The run does not look after the node any more.
-            Event::NodeLeftOut { node, .. } => self.bring_back(node),
+            Event::NodeExcluded { node, .. } => self.bring_back(node),
             Event::RunStarted
             | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
@@ -100,7 +100,7 @@ impl OutOfService {
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::Warned { .. }
-            | Event::ApplicationsNoted(_)
+            | Event::WorkloadsNoted(_)
             | Event::ClusterChecked(_)
             | Event::CanarySoak(_)
             | Event::NodeTested(_)

@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::conditions::Decision;
 use super::departures::{may_be_replaced, room};
 use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, Violation};
-use crate::claim::{Absence, Name};
+use crate::claim::{LastingOutage, Name};
 use crate::inventory::Node;
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
@@ -27,7 +27,7 @@ struct Outage<'p> {
     /// Whether the node stays out of service after the step.
     stays: bool,
     /// Which kind of step returns a node that stays out of service.
-    absence: Absence,
+    absence: LastingOutage,
 }
 
 /// The steps that take nodes out of service, and those that return them.
@@ -39,7 +39,7 @@ pub(super) struct Outages<'p> {
     etcd: Vec<Outage<'p>>,
     workers: Vec<Outage<'p>>,
     /// The steps that end each kind of absence of each node.
-    returns: HashMap<(&'p str, Absence), Vec<StepId>>,
+    returns: HashMap<(&'p str, LastingOutage), Vec<StepId>>,
 }
 
 /// The number of workers that each scope takes out of service.
@@ -57,7 +57,7 @@ struct Counts<'p> {
 
 /// Returns whether the plan restores etcd on a node.
 fn is_restored(plan: &Plan, node: &str) -> bool {
-    plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
+    plan.steps.iter().any(|step| step.kind == VerbKind::Restore && step.node.as_deref() == Some(node))
 }
 
 impl<'p> Outages<'p> {
@@ -74,7 +74,10 @@ impl<'p> Outages<'p> {
         // A command can also drain another node than the one on which it runs.
         for fact in facts.ensured.iter().filter(|fact| !fact.is_done) {
             // The start of its static pods returns a node to service.
-            if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
+            if returns
+                .get(&(fact.of, LastingOutage::Stopped))
+                .is_some_and(|starts| starts.contains(&fact.step))
+            {
                 continue;
             }
 
@@ -99,7 +102,7 @@ impl<'p> Outages<'p> {
             // The kind of absence matters only if the node stays out of service.
             let absence = match fact.name.absence() {
                 Some(absence) if stays => absence,
-                _ => Absence::Cordoned,
+                _ => LastingOutage::Cordoned,
             };
             let outage = Outage { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
@@ -120,7 +123,7 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns the steps that end each kind of absence of each node.
-    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, Absence), Vec<StepId>> {
+    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, LastingOutage), Vec<StepId>> {
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(ended.len());
         for fact in ended {
             if let Some(absence) = fact.name.absence() {
@@ -170,13 +173,13 @@ impl<'p> Outages<'p> {
             let node = other.node;
             let fix = match (follows, other.absence) {
                 (false, _) => fix,
-                (true, Absence::Cordoned) => {
+                (true, LastingOutage::Cordoned) => {
                     &format!("uncordon {node} before this step, in the `each` that drains it")
                 }
-                (true, Absence::Stopped) => {
+                (true, LastingOutage::Stopped) => {
                     &format!("start the static pods on {node} before this step, in the same `each`")
                 }
-                (true, Absence::OutOfRotation) => {
+                (true, LastingOutage::OutOfRotation) => {
                     &format!("add `return to service` for {node} before this step, in the same `each`")
                 }
             };
@@ -247,7 +250,8 @@ impl<'p> Outages<'p> {
             |name: Name| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
         let mut cordons: HashMap<&str, Vec<Outage<'p>>> = HashMap::new();
         for fact in with_work(Name::Cordoned) {
-            let cordon = Outage { step: fact.step, node: fact.of, stays: true, absence: Absence::Cordoned };
+            let cordon =
+                Outage { step: fact.step, node: fact.of, stays: true, absence: LastingOutage::Cordoned };
             cordons.entry(fact.of).or_default().push(cordon);
         }
         if cordons.is_empty() {

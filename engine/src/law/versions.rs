@@ -15,13 +15,13 @@ use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, is_command};
 use crate::claim::Name;
-use crate::component::{CLUSTER, Kind, components, is_combined};
+use crate::component::{CLUSTER, ComponentKind, components, is_combined};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Step, StepId, Work};
 
 /// A step that changes the version of a component.
 #[derive(Clone, Copy)]
-struct Change {
+struct VersionChange {
     step: StepId,
     version: u32,
     /// Whether the step certainly ends the versions before. An installation does not, and a restart only if the
@@ -31,7 +31,7 @@ struct Change {
 
 /// A claim about the version of a component.
 struct VersionClaim<'p> {
-    kind: Kind,
+    kind: ComponentKind,
     fact: &'p Fact<'p>,
     /// The version in the arguments of the step.
     own: Option<u32>,
@@ -40,13 +40,13 @@ struct VersionClaim<'p> {
 /// A component with the minor versions that it has during the run.
 struct Component<'p> {
     order: &'p Order<'p>,
-    kind: Kind,
+    kind: ComponentKind,
     node: &'p str,
     /// Whether it is the kubelet of a worker.
     is_worker: bool,
     /// The version before the run, if it is known.
     start: Option<u32>,
-    changes: Vec<Change>,
+    changes: Vec<VersionChange>,
     /// The steps of the user's own tasks that change the version. kup does not know to which one.
     unknown: Vec<StepId>,
     /// The steps that can start an installed kubelet.
@@ -78,7 +78,7 @@ impl Component<'_> {
         };
         self.unknown.iter().any(|id| has_run(*id) && is_later(*id))
             || self.changes.iter().any(|change| {
-                let Change { step, is_certain, .. } = *change;
+                let VersionChange { step, is_certain, .. } = *change;
                 has_run(step) && is_later(step) && (is_certain || is_started(step))
             })
     }
@@ -103,7 +103,7 @@ impl Component<'_> {
 pub(super) struct Versions<'p> {
     inventory: &'p Inventory,
     order: &'p Order<'p>,
-    components: IndexMap<(Kind, &'p str), Component<'p>>,
+    components: IndexMap<(ComponentKind, &'p str), Component<'p>>,
 }
 
 impl<'p> Versions<'p> {
@@ -111,7 +111,11 @@ impl<'p> Versions<'p> {
         let Judge { plan, inventory, order, facts, .. } = *judge;
         let mut versions = Versions { inventory, order, components: IndexMap::new() };
         let claim = |fact: &'p Fact<'p>| {
-            Some(VersionClaim { kind: Kind::of(fact.name)?, fact, own: own_version(plan.step(fact.step)) })
+            Some(VersionClaim {
+                kind: ComponentKind::of(fact.name)?,
+                fact,
+                own: own_version(plan.step(fact.step)),
+            })
         };
         let changes: Vec<VersionClaim<'p>> = facts.ensured.iter().filter_map(claim).collect();
         let mut undone =
@@ -130,17 +134,17 @@ impl<'p> Versions<'p> {
         let inventory = self.inventory;
         self.components.reserve(inventory.nodes.len());
         for node in inventory.nodes.values() {
-            self.component(Kind::Kubelet, &node.name);
+            self.component(ComponentKind::Kubelet, &node.name);
             if node.control_plane {
-                self.component(Kind::ApiServer, &node.name);
+                self.component(ComponentKind::ApiServer, &node.name);
             }
         }
         if inventory.nodes.values().all(|node| !node.control_plane) {
-            self.component(Kind::ApiServer, CLUSTER);
+            self.component(ComponentKind::ApiServer, CLUSTER);
         }
         // kubeadm keeps kube-proxy on the version of the control plane, so it must go back before the API servers.
         if inventory.nodes.values().any(|node| node.apiserver.is_some()) {
-            self.component(Kind::KubeProxy, CLUSTER);
+            self.component(ComponentKind::KubeProxy, CLUSTER);
         }
     }
 
@@ -151,7 +155,7 @@ impl<'p> Versions<'p> {
             let id = fact.step;
             let step = judge.plan.step(id);
             let is_installed = fact.name == Name::KubeletInstalled;
-            let own = own.map(|version| Change { step: id, version, is_certain: !is_installed });
+            let own = own.map(|version| VersionChange { step: id, version, is_certain: !is_installed });
             for node in self.targets(kind, fact.of) {
                 let component = self.component(kind, node);
                 match (&step.work, own) {
@@ -176,7 +180,7 @@ impl<'p> Versions<'p> {
             // kup does not know what a command does, and many playbooks restart the kubelet with one.
             let is_command = fact.name == Name::Interrupted && fact.is_command;
             if (is_command || fact.name == Name::KubeletRestarted)
-                && let Some(kubelet) = self.components.get_mut(&(Kind::Kubelet, fact.of))
+                && let Some(kubelet) = self.components.get_mut(&(ComponentKind::Kubelet, fact.of))
             {
                 kubelet.restarts.push(fact.step);
             }
@@ -184,11 +188,11 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns a component, and adds it if necessary.
-    fn component(&mut self, kind: Kind, node: &'p str) -> &mut Component<'p> {
+    fn component(&mut self, kind: ComponentKind, node: &'p str) -> &mut Component<'p> {
         let Versions { inventory, order, .. } = *self;
         self.components.entry((kind, node)).or_insert_with(|| {
             let of = inventory.nodes.get(node);
-            let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
+            let is_worker = kind == ComponentKind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
             Component {
                 order,
@@ -205,20 +209,22 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns the nodes whose components a claim is about: a node, the nodes of a group, or the whole cluster.
-    pub(super) fn targets(&self, kind: Kind, of: &'p str) -> Vec<&'p str> {
+    pub(super) fn targets(&self, kind: ComponentKind, of: &'p str) -> Vec<&'p str> {
         let nodes = self.inventory.nodes.values();
         match kind {
             _ if self.inventory.nodes.contains_key(of) => vec![of],
-            Kind::Kubelet => nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect(),
-            Kind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
-            Kind::Controllers | Kind::KubeProxy => vec![CLUSTER],
+            ComponentKind::Kubelet => {
+                nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect()
+            }
+            ComponentKind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
+            ComponentKind::Controllers | ComponentKind::KubeProxy => vec![CLUSTER],
         }
     }
 
     /// Returns the minor version of each component before the run, and after each step that changes it. `None` is unknown.
     pub(super) fn history(
         &self,
-    ) -> impl Iterator<Item = (Option<StepId>, (Kind, &'p str), Option<u32>)> + '_ {
+    ) -> impl Iterator<Item = (Option<StepId>, (ComponentKind, &'p str), Option<u32>)> + '_ {
         self.components.iter().filter(|(_, component)| !component.is_open).flat_map(|(key, component)| {
             let known = component.states().map(|(step, version)| (step, *key, Some(version)));
             known.chain(component.unknown.iter().map(|step| (Some(*step), *key, None)))
@@ -226,13 +232,14 @@ impl<'p> Versions<'p> {
     }
 
     fn servers(&self) -> Vec<&Component<'p>> {
-        self.components.values().filter(|component| component.kind == Kind::ApiServer).collect()
+        self.components.values().filter(|component| component.kind == ComponentKind::ApiServer).collect()
     }
 
     /// Returns whether the kubelet of a node certainly keeps its minor version until a step is completed.
     pub(super) fn keeps_kubelet_minor(&self, id: StepId, node: &str) -> bool {
         let running = self.inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
-        let (Some(running), Some(kubelet)) = (running, self.components.get(&(Kind::Kubelet, node))) else {
+        let (Some(running), Some(kubelet)) = (running, self.components.get(&(ComponentKind::Kubelet, node)))
+        else {
             return false;
         };
         let is_later = |state: Option<StepId>| state.is_some_and(|change| self.order.is_before(id, change));
@@ -245,7 +252,7 @@ impl<'p> Versions<'p> {
         let servers = self.servers();
         for component in self.components.values() {
             // kubeadm upgrades one control plane node after the other, each with its kubelet.
-            let has_own_server = component.kind == Kind::Kubelet && !component.is_worker;
+            let has_own_server = component.kind == ComponentKind::Kubelet && !component.is_worker;
             for server in &servers {
                 let is_same = (component.kind, component.node) == (server.kind, server.node);
                 if is_same || (has_own_server && component.node != server.node) {
@@ -259,7 +266,7 @@ impl<'p> Versions<'p> {
     /// Reports API servers that can skip a minor version.
     pub(super) fn judge_hops(&self, judge: &mut Judge<'_>) {
         for server in self.servers() {
-            for Change { step, version: to, .. } in server.changes.iter().copied() {
+            for VersionChange { step, version: to, .. } in server.changes.iter().copied() {
                 for (state, from) in server.states() {
                     if from.abs_diff(to) < 2
                         || !judge.is_new(step, Law::OneMinorAtATime)
@@ -301,7 +308,8 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
             let is_upgrade = is_newer && component.is_worker && state.is_some();
             let law = if is_upgrade { Law::ControlPlaneFirst } else { Law::NoSkew };
             // An API server that skips a minor version is always too new for the others.
-            let skips_minor = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
+            let skips_minor =
+                component.kind == ComponentKind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
             let states = [(component, state), (server, server_state)];
             if skips_minor || !judge.is_new(step, law) || !can_meet(states, judge.order) {
                 continue;
@@ -342,18 +350,18 @@ fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &Order<'_>) ->
     !order.always(&made, || a.steps().chain(b.steps()).collect(), &is_over)
 }
 
-fn fix(kind: Kind, is_newer: bool, goes_back: bool) -> &'static str {
+fn fix(kind: ComponentKind, is_newer: bool, goes_back: bool) -> &'static str {
     match (kind, is_newer) {
-        (Kind::KubeProxy, _) if goes_back => {
+        (ComponentKind::KubeProxy, _) if goes_back => {
             "in a downgrade, change kube-proxy before the API servers: `set kube-proxy version to=...`"
         }
         _ if goes_back => {
             "in a downgrade, change the API servers last, after all kubelets have restarted; to skip completed hops, use `hops(to=...)`"
         }
-        (Kind::Kubelet, false) => {
+        (ComponentKind::Kubelet, false) => {
             "upgrade the kubelets first, because they can be at most three minor versions older"
         }
-        (Kind::ApiServer, _) => {
+        (ComponentKind::ApiServer, _) => {
             "upgrade all API servers to the same minor version before starting the next one"
         }
         _ => "upgrade all API servers first; in a downgrade, change them last",
@@ -400,10 +408,10 @@ fn installed<'p>(judge: &Judge<'p>, changes: &[VersionClaim<'p>]) -> Installed<'
 
 /// Returns the change by a step without a version. It brings the version of the last installation before it, or the one
 /// that a probe has found on the node.
-fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<Change> {
+fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<VersionChange> {
     let step = judge.plan.step(id);
     let order = judge.order;
-    let change = |version: u32, is_certain: bool| Change { step: id, version, is_certain };
+    let change = |version: u32, is_certain: bool| VersionChange { step: id, version, is_certain };
     // The first claim decides: `kubeadm upgrade node` brings the version of `kubeadm upgrade apply`, and not that of the
     // installed kubeadm. If the plan has no `apply`, the probe knows the version. `kup check` has no probes.
     let is_probed = matches!(step.work, Work::Change { .. });
@@ -422,12 +430,22 @@ fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<
 }
 
 /// Returns the version of a component before the run.
-fn first_version<'i>(kind: Kind, node: Option<&'i Node>, inventory: &'i Inventory) -> Option<&'i Version> {
+fn first_version<'i>(
+    kind: ComponentKind,
+    node: Option<&'i Node>,
+    inventory: &'i Inventory,
+) -> Option<&'i Version> {
     match (kind, node) {
-        (Kind::Kubelet | Kind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
-        (Kind::ApiServer | Kind::Controllers, Some(node)) => server_version(node, inventory),
-        (Kind::KubeProxy, None) => inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max(),
-        (Kind::ApiServer | Kind::Controllers | Kind::Kubelet, None) => inventory.version.as_ref(),
+        (ComponentKind::Kubelet | ComponentKind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
+        (ComponentKind::ApiServer | ComponentKind::Controllers, Some(node)) => {
+            server_version(node, inventory)
+        }
+        (ComponentKind::KubeProxy, None) => {
+            inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max()
+        }
+        (ComponentKind::ApiServer | ComponentKind::Controllers | ComponentKind::Kubelet, None) => {
+            inventory.version.as_ref()
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Plan, ScopeId, StepId, names};
 
 /// An `at` of the playbook or of an extension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Attachment {
+pub struct PlanAttachment {
     /// Its file and line, such as `ceph.kup:4`.
     pub place: String,
     /// Its first line, such as `at outage where pool == "web"`.
@@ -79,7 +79,7 @@ impl Plan {
     }
 
     /// Returns the attachment that has added a step.
-    pub fn attachment_of(&self, id: StepId) -> Option<&Attachment> {
+    pub fn attachment_of(&self, id: StepId) -> Option<&PlanAttachment> {
         Some(&self.attachments[self.attached_block(self.step(id).scope)?.attachment])
     }
 
@@ -95,7 +95,7 @@ pub fn own_values(plan: &Plan) -> Vec<String> {
     const MOST: usize = 8;
 
     let mut lines = Vec::new();
-    for Attachment { place, text: point, values, replaced, .. } in &plan.attachments {
+    for PlanAttachment { place, text: point, values, replaced, .. } in &plan.attachments {
         lines.extend(replaced.iter().map(|line| format!("{line} ({place}, {point})")));
         for OwnValue { text, subjects } in values.iter().take(MOST) {
             let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();

@@ -1,16 +1,16 @@
-//! The steps with which a drain begins, and the one that waits for its applications.
+//! The steps with which a drain begins, and the one that waits for its workloads.
 
 use std::collections::HashMap;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::{Plan, Step, StepId};
 use crate::claim::Name;
 
 impl Step {
-    /// Returns the node for whose applications the step waits.
+    /// Returns the node for whose workloads the step waits.
     pub fn recovered_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == Kind::Recovery)
+        self.node.as_deref().filter(|_| self.kind == VerbKind::Recovery)
     }
 }
 

@@ -69,7 +69,7 @@ impl Plan {
         service::kept_out(step).or(service::rotated_out(step)).is_some() || self.attached_point(id).is_some()
     }
 
-    /// Returns whether a step ends such a step, or waits for the applications afterwards.
+    /// Returns whether a step ends such a step, or waits for the workloads afterwards.
     pub(crate) fn brings_back(&self, id: StepId) -> bool {
         let step = self.step(id);
         let node = service::returned(step).or(service::rotated_in(step)).or(step.recovered_node());

@@ -14,17 +14,17 @@ mod build;
 mod digest;
 mod drains;
 pub mod effects;
+mod emptydir_refusal;
 mod expected_work;
 mod gates;
 mod lanes;
 mod new_settings;
 mod old_plans;
-mod own_refusal;
-mod pairs;
 mod placeholders;
+mod point_of_no_return;
 mod pools;
 mod question;
-mod repeated;
+mod repeated_preparations;
 mod result_uses;
 pub(crate) mod roles;
 pub mod rollback;
@@ -34,10 +34,10 @@ pub mod service;
 mod show;
 mod spare_places;
 mod step;
-mod temporary;
+mod step_pairs;
+mod temporary_changes;
 mod triggers;
 mod undo;
-mod way_back;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -52,11 +52,11 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
 
-use crate::applications::Settings;
-use crate::claim::Claim;
+use crate::claim::PlanClaim;
 use crate::problem::Accepted;
+use crate::workloads::WorkloadSettings;
 
-pub use self::attachments::{AttachedBlock, Attachment, IdleLine, OwnValue, own_values};
+pub use self::attachments::{AttachedBlock, IdleLine, OwnValue, PlanAttachment, own_values};
 pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
@@ -67,16 +67,16 @@ pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
-pub(crate) use self::pairs::{Pair, Pairs};
 pub use self::placeholders::{fill, fill_line};
 pub(crate) use self::pools::Limits;
-pub use self::pools::{Group, Pool, Pools};
+pub use self::pools::{LaneGroup, LanePool, PoolLimits};
 pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
 pub use self::result_uses::ResultUse;
 pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps, stage_orders};
 pub use self::step::{ScriptGate, Step, Undo, UndoStep, Work};
+pub(crate) use self::step_pairs::{Pair, Pairs};
 pub use self::triggers::Trigger;
 pub use self::undo::{UndoClaims, WrittenLimits};
 
@@ -134,26 +134,26 @@ pub struct Plan {
     pub files: LocalFiles,
     /// The hooks of the run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub hooks: Vec<Hook>,
+    pub hooks: Vec<PlanHook>,
     /// The findings of checks that a person has accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<Accepted>,
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holds: Vec<Claim>,
+    pub holds: Vec<PlanClaim>,
     /// The facts that the calls of tasks ensure or end, by the key of their scope. One step of each task has them too. Empty in
     /// plans of kup 0.3.0 and older.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub task_claims: BTreeMap<String, Vec<Claim>>,
+    pub task_claims: BTreeMap<String, Vec<PlanClaim>>,
     /// The attachments of the playbook and of its extensions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub attachments: Vec<Attachment>,
+    pub attachments: Vec<PlanAttachment>,
     /// The blocks that they have added, in the order of their scopes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<AttachedBlock>,
-    /// The settings for the applications of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub applications: Option<Settings>,
+    /// The settings for the workloads of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
+    #[serde(rename = "applications", default, skip_serializing_if = "Option::is_none")]
+    pub workloads: Option<WorkloadSettings>,
     /// The number of failed lanes that take no place in the batch of an `each`, where it is not 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spare: Vec<(ScopeId, usize)>,
@@ -209,7 +209,7 @@ pub struct Plan {
     pub unmatched: Vec<Span>,
     /// Notes about parts of the playbook that behave differently than they look. A stored plan has none.
     #[serde(skip)]
-    pub notes: Vec<(Span, Note)>,
+    pub notes: Vec<(Span, PlanNote)>,
     /// The checks that fail now, but run again after a change that could fix the problem. A stored plan has none.
     #[serde(skip)]
     pub fails_now: BTreeSet<StepId>,
@@ -226,7 +226,7 @@ pub struct Takes {
 
 /// A note about the set of an `each`, or about a part of a text, that behaves differently than it looks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Note {
+pub enum PlanNote {
     /// The lanes go one at a time whatever `batch` says, since control plane nodes are among them.
     OneAtATime,
     /// All lanes are canaries: nothing is left to go after them.
@@ -239,7 +239,7 @@ pub enum Note {
 
 /// A hook: steps that run when something happens during the run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Hook {
+pub struct PlanHook {
     /// The kind of thing that the event is about.
     pub on: HookSubject,
     /// The kind of event.
@@ -252,7 +252,7 @@ pub struct Hook {
     pub steps: Vec<UndoStep>,
 }
 
-impl Hook {
+impl PlanHook {
     /// Returns whether the run, stage or node must wait for this hook before it starts.
     pub(crate) fn holds(&self) -> bool {
         let has_start = matches!(self.on, HookSubject::Run | HookSubject::Stage | HookSubject::Node);

@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, ScopeKind, Step, StepId, Undo, digest};
-use crate::applications::Settings;
-use crate::omitted::omits;
+use crate::default_fields::omits;
 use crate::params::Origin;
+use crate::workloads::WorkloadSettings;
 
 /// The decision of a user to change settings, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -37,8 +37,8 @@ pub struct NewSettings {
 pub struct Edits {
     params: IndexMap<String, Value>,
     steps: Vec<StepEdit>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    applications: Option<Settings>,
+    #[serde(rename = "applications", skip_serializing_if = "Option::is_none")]
+    workloads: Option<WorkloadSettings>,
 }
 
 /// A change that several steps share, so that a large cluster needs no large event.
@@ -98,9 +98,9 @@ impl Edits {
 
         // An older kup can have made the stored plan, so its steps can have other places.
         let mut edits = Edits::between(plans, stored)?;
-        if let (Some(settings), Some(known)) = (&mut edits.applications, &stored.applications) {
+        if let (Some(settings), Some(known)) = (&mut edits.workloads, &stored.workloads) {
             // An earlier change can have removed the values of some nodes.
-            if old.applications.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
+            if old.workloads.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
                 settings.of_nodes.clone_from(&known.of_nodes);
             }
             settings.relax_nodes(known);
@@ -127,22 +127,22 @@ impl Edits {
             }
         }
 
-        // Add the parameters and the settings for applications that differ.
+        // Add the parameters and the settings for workloads that differ.
         let mut params = new.params.clone();
         params.retain(|name, value| old.params.get(name) != Some(value));
-        let mut applications = None;
-        // A run of kup 0.3.0 or older does not watch the applications.
-        if let (Some(settings), Some(known)) = (&new.applications, &target.applications)
-            && new.applications != old.applications
+        let mut workloads = None;
+        // A run of kup 0.3.0 or older does not watch the workloads.
+        if let (Some(settings), Some(known)) = (&new.workloads, &target.workloads)
+            && new.workloads != old.workloads
         {
-            applications = Some(Settings { gates: known.gates.clone(), ..settings.clone() });
+            workloads = Some(WorkloadSettings { gates: known.gates.clone(), ..settings.clone() });
         }
-        Ok(Edits { params, steps: shared.into_values().collect(), applications })
+        Ok(Edits { params, steps: shared.into_values().collect(), workloads })
     }
 
-    /// Returns whether the edits change the watch of the applications, or a step that is still open.
+    /// Returns whether the edits change the watch of the workloads, or a step that is still open.
     pub fn have_effect(&self, is_open: impl Fn(StepId) -> bool) -> bool {
-        self.applications.is_some() || self.steps.iter().flat_map(|edit| &edit.steps).any(|id| is_open(*id))
+        self.workloads.is_some() || self.steps.iter().flat_map(|edit| &edit.steps).any(|id| is_open(*id))
     }
 
     /// Changes a plan.
@@ -151,8 +151,8 @@ impl Edits {
             plan.params.insert(name.clone(), value.clone());
             plan.origins.insert(name.clone(), Origin::Set.to_string());
         }
-        if let Some(settings) = &self.applications {
-            plan.applications = Some(settings.clone());
+        if let Some(settings) = &self.workloads {
+            plan.workloads = Some(settings.clone());
         }
         for edit in &self.steps {
             for id in &edit.steps {
@@ -257,7 +257,7 @@ fn fixed_part(step: &Step, name: &str, new: &Value, only_own_settings: bool) -> 
     if let Some(what) = fixed_value(new).or_else(|| fixed_value(step.args.get(name)?)) {
         return Some(what);
     }
-    if step.kind == Kind::Soak {
+    if step.kind == VerbKind::Soak {
         return Some("the duration");
     }
     let is_free = !step.is_custom() && (only_own_settings || step.prepares);

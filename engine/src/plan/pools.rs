@@ -11,14 +11,14 @@ use super::{Gate, Lanes, Plan, ScopeId};
 
 /// The limits of an `each` for its pools, and for the order of its lanes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Pools {
+pub struct PoolLimits {
     /// The pools. Each lane is in exactly one. Empty if the batch of the whole `each` is the only limit.
-    pub all: Vec<Pool>,
+    pub all: Vec<LanePool>,
     /// The lanes that `order by` puts after all earlier ones. Between two of them, a lane can pass others that have to wait.
     pub barriers: Vec<ScopeId>,
     /// Further limits, from attachments and from nodes that are already out of service. A lane can be in several groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub groups: Vec<Group>,
+    pub groups: Vec<LaneGroup>,
     /// Whether the lanes have different windows, and pass those whose window is closed. Only the run then knows their order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_own_windows: bool,
@@ -26,7 +26,7 @@ pub struct Pools {
 
 /// Some lanes of an `each` that have their own batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Group {
+pub struct LaneGroup {
     /// The lanes, in order.
     pub lanes: Vec<ScopeId>,
     /// How many of them may be open at once. The next size applies when so many lanes of the group have succeeded.
@@ -36,9 +36,9 @@ pub struct Group {
     pub canary_of: Option<usize>,
 }
 
-impl Group {
-    pub(super) fn new(lanes: Vec<ScopeId>, batches: Vec<usize>) -> Group {
-        Group { lanes, batches, canary_of: None }
+impl LaneGroup {
+    pub(super) fn new(lanes: Vec<ScopeId>, batches: Vec<usize>) -> LaneGroup {
+        LaneGroup { lanes, batches, canary_of: None }
     }
 
     /// Returns how many lanes may be open at once after some have succeeded.
@@ -50,9 +50,9 @@ impl Group {
 /// The limits of a lane. Lanes with the same limits wait in the same queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Limits {
-    /// The index in [`Pools::all`].
+    /// The index in [`PoolLimits::all`].
     pub(crate) pool: Option<usize>,
-    /// The indexes in [`Pools::groups`].
+    /// The indexes in [`PoolLimits::groups`].
     pub(crate) groups: Vec<usize>,
     /// The window, if the lanes have different ones.
     window: Option<String>,
@@ -61,7 +61,7 @@ pub(crate) struct Limits {
 impl Plan {
     /// Returns the lanes of an `each` by their limits.
     pub(crate) fn lanes_by_limits(&self, each: &Lanes) -> IndexMap<Limits, Vec<ScopeId>> {
-        let Pools { all, groups, has_own_windows, .. } = &each.pools;
+        let PoolLimits { all, groups, has_own_windows, .. } = &each.pools;
         let mut pools = HashMap::new();
         for (index, pool) in all.iter().enumerate() {
             pools.extend(pool.lanes.iter().map(|lane| (*lane, index)));
@@ -84,7 +84,7 @@ impl Plan {
 
 /// The lanes of an `each` whose nodes are in the same pool.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Pool {
+pub struct LanePool {
     /// The name, for display.
     pub name: String,
     /// The lanes, in order.
@@ -93,13 +93,13 @@ pub struct Pool {
     pub batches: Vec<usize>,
 }
 
-impl Pools {
+impl PoolLimits {
     pub(super) fn is_empty(&self) -> bool {
-        *self == Pools::default()
+        *self == PoolLimits::default()
     }
 }
 
-impl Pool {
+impl LanePool {
     /// Returns whether the pool allows fewer lanes than the whole `each`.
     pub fn limits(&self, each: &Lanes) -> bool {
         self.batches.iter().zip(&each.batches).any(|(own, whole)| *own < self.lanes.len().min(*whole))

@@ -1,7 +1,7 @@
 //! The questions of the run before it opens a lane of `each node in nodes order by leads(node) last`. The steps of a question
 //! are not part of the graph, because the run repeats them.
 
-use dsl::eval::{Env, Facts, eval};
+use dsl::eval::{ClusterFacts, Env, eval};
 use dsl::program::{Expr, Set};
 use dsl::value::{Value, Version};
 use serde::{Deserialize, Serialize};
@@ -45,7 +45,7 @@ struct Results<R, C> {
     changed: C,
 }
 
-impl<R: Fn(u32) -> Option<Value>, C: Fn(u32) -> Option<bool>> Facts for Results<R, C> {
+impl<R: Fn(u32) -> Option<Value>, C: Fn(u32) -> Option<bool>> ClusterFacts for Results<R, C> {
     fn set(&self, _: Set) -> Vec<String> {
         Vec::new()
     }

@@ -3,7 +3,7 @@
 use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
-use super::{Branch, Pools, Question, ScopeId};
+use super::{Branch, PoolLimits, Question, ScopeId};
 
 /// A block of the playbook.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -79,8 +79,8 @@ pub struct Lanes {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub questions: Vec<Question>,
     /// The limits for the pools of the nodes. Empty in plans of kup 0.1.0 and 0.2.0.
-    #[serde(default, skip_serializing_if = "Pools::is_empty")]
-    pub pools: Pools,
+    #[serde(default, skip_serializing_if = "PoolLimits::is_empty")]
+    pub pools: PoolLimits,
 }
 
 impl Lanes {

@@ -9,7 +9,7 @@ use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Attachment, Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
+use super::{Gate, Lanes, Plan, PlanAttachment, PlanHook, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
 use crate::inventory::Inventory;
 use crate::params::Origin;
 use crate::problem::Accepted;
@@ -78,7 +78,7 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory, details: &dyn Fn(StepId) -
 }
 
 /// Describes an attachment with the number of its matches.
-fn attached(Attachment { place, text, matches, may_miss, .. }: &Attachment) -> String {
+fn attached(PlanAttachment { place, text, matches, may_miss, .. }: &PlanAttachment) -> String {
     let found = match (matches, may_miss) {
         (0, Some(why)) => format!("no match: {why}"),
         (0, None) => "no match in this run".to_string(),
@@ -516,7 +516,7 @@ fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
 
 /// Writes the hooks. Lanes with the same hook share a line.
 fn hooks(out: &mut String, plan: &Plan) {
-    let row = |same: &[Hook]| {
+    let row = |same: &[PlanHook]| {
         let verbs: Vec<&str> = same[0].steps.iter().map(|step| step.text.as_str()).collect();
         let nodes: BTreeSet<&str> = same.iter().filter_map(|hook| plan.node_of(hook.scope?)).collect();
         let lanes = if nodes.len() > 1 { format!("  ({} nodes)", nodes.len()) } else { String::new() };
@@ -530,7 +530,7 @@ fn hooks(out: &mut String, plan: &Plan) {
 }
 
 fn summary(out: &mut String, plan: &Plan) {
-    let ends = plan.ends_of_way_back();
+    let ends = plan.points_of_no_return();
     if !ends.is_empty() {
         let keys: Vec<&str> = ends.iter().map(|(id, _)| plan.step(*id).key.as_str()).collect();
         let first = if keys.len() > 1 { "the first of " } else { "" };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dsl::law::Law;
-use dsl::program::{Effect, Expr, Kind, Retry, Role, Traits};
+use dsl::program::{ArgumentRole, Effect, Expr, Retry, Traits, VerbKind};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
@@ -11,7 +11,7 @@ use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{ScopeId, StepId, UndoClaims, serialize};
-use crate::claim::{Claim, Name};
+use crate::claim::{Name, PlanClaim};
 
 /// One verb on one node, with all its values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct Step {
     pub action: String,
     /// The special role of the verb, if it has one. The hash of the plan does not contain it.
     #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
-    pub kind: Kind,
+    pub kind: VerbKind,
     /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
     #[serde(default, skip_serializing_if = "Traits::is_empty")]
     pub traits: Arc<Traits>,
@@ -60,16 +60,16 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undo_after: Vec<StepId>,
     /// The facts that must hold before the step, for example `drained(w1)`.
-    pub needs: Vec<Claim>,
+    pub needs: Vec<PlanClaim>,
     /// The facts that hold after the step.
-    pub ensures: Vec<Claim>,
+    pub ensures: Vec<PlanClaim>,
     /// The step has work if an earlier step with work ensures one of these facts. A step that only reads runs
     /// only in that case.
-    pub follows: Vec<Claim>,
+    pub follows: Vec<PlanClaim>,
     /// The facts that no longer hold after the step. If a later step needs them, it is useless to prepare
     /// them before this step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ends: Vec<Claim>,
+    pub ends: Vec<PlanClaim>,
     /// Whether the step only prepares for others, so that its probe alone does not decide whether it runs.
     pub prepares: bool,
     /// Whether the result of the check already counts when the plan is made.
@@ -168,17 +168,17 @@ impl Step {
     /// Returns whether only the user knows the purpose of the step: it runs a command or a script, writes a file, or sets up a
     /// package or a service.
     pub fn is_custom(&self) -> bool {
-        matches!(self.kind, Kind::Command | Kind::File | Kind::Setup)
+        matches!(self.kind, VerbKind::Command | VerbKind::File | VerbKind::Setup)
     }
 
     /// Returns the namespace and the object that the step changes instead of its Node, if they are known before the run.
     pub(crate) fn named_object(&self) -> Option<String> {
-        Some(format!("{}/{}", self.arg(Role::Namespace)?, self.text_arg(Role::Object)?))
+        Some(format!("{}/{}", self.arg(ArgumentRole::Namespace)?, self.text_arg(ArgumentRole::Object)?))
     }
 
     /// Returns the path of the file that the step writes, if it is known before the run.
     pub fn written_file(&self) -> Option<&str> {
-        self.text_arg(Role::File)
+        self.text_arg(ArgumentRole::File)
     }
 }
 

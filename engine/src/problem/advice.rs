@@ -168,8 +168,8 @@ mod old {
                 ["retry", ..] => remedies.push(Remedy::RETRY),
                 ["skip", ..] => remedies.push(Remedy::SKIP),
                 ["run", playbook, options @ ..] => {
-                    let left_out = options.windows(2).filter(|pair| pair[0] == "--without");
-                    let without = left_out.map(|pair| pair[1].to_string()).collect();
+                    let excluded = options.windows(2).filter(|pair| pair[0] == "--without");
+                    let without = excluded.map(|pair| pair[1].to_string()).collect();
                     remedies.push(Remedy::Run {
                         playbook: playbook.to_string(),
                         set: values(command),

@@ -5,8 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::advice::as_hint;
-use super::{Advice, Culprit, Finding};
-use crate::omitted::omits;
+use super::{Advice, Finding, RootCause};
+use crate::default_fields::omits;
 
 /// The failure of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub struct Failure {
     /// Whether kup had no connection to the node, so that the command did not start.
     #[serde(default, skip_serializing_if = "omits")]
     pub unreachable: bool,
-    /// Whether applications have not recovered from a drain. The run then pauses, whatever its `on failure` says.
+    /// Whether workloads have not recovered from a drain. The run then pauses, whatever its `on failure` says.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pauses: bool,
     /// For a node test: whether pods work on the node despite its regressions, so that it may end an outage.
@@ -56,8 +56,8 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changed_nothing: bool,
     /// The object that needs repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub culprit: Option<Box<Culprit>>,
+    #[serde(rename = "culprit", default, skip_serializing_if = "Option::is_none")]
+    pub root_cause: Option<Box<RootCause>>,
 }
 
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
@@ -97,7 +97,7 @@ impl Failure {
             pods_work: false,
             is_regression: false,
             changed_nothing: false,
-            culprit: None,
+            root_cause: None,
         }
     }
 

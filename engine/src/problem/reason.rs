@@ -5,7 +5,7 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use super::{Advice, Class, Culprit, Failure, Finding};
+use super::{Advice, Class, Failure, Finding, RootCause};
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
@@ -21,13 +21,14 @@ const WARNING: &str = "; warning: ";
 /// It dereferences to this sentence. An empty reason means that the step does not wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "old::StoredReason", into = "old::StoredReason")]
-pub struct Reason {
+pub struct WaitReason {
     sentence: String,
     causes: Vec<String>,
     /// The thing that the step waits for, if kup acts on it.
     pub awaited: Option<Awaited>,
     /// The node or workload at the end of the causes, if it is known.
-    pub culprit: Option<Box<Culprit>>,
+    #[serde(rename = "culprit")]
+    pub root_cause: Option<Box<RootCause>>,
     /// The advice, if only a user can end the wait. The failure after the wait gets it.
     pub advice: Option<Box<Advice>>,
     /// Whether the next node could begin during this wait. Only the journals of kup 0.9.0 and older have it.
@@ -42,21 +43,22 @@ pub enum Awaited {
     Host,
     /// The step, or its undo, drains its node again. So the node is out of service.
     AnotherDrain,
-    /// Applications must recover. This wait has its own time limit, so the timeout of the step does not run.
-    Applications,
+    /// Workloads must recover. This wait has its own time limit, so the timeout of the step does not run.
+    #[serde(rename = "applications")]
+    Workloads,
     /// kup tests the node before its first change. This test has its own time limit too.
     NodeTest,
     /// kup compares the cluster with its baseline, which has its own grace time.
     Checkpoint,
 }
 
-impl Reason {
-    /// Adds a cause, with its own causes, to the end of the chain. An empty one adds no text. The culprit of the last cause counts.
-    pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
+impl WaitReason {
+    /// Adds a cause, with its own causes, to the end of the chain. An empty one adds no text. The root cause of the last cause counts.
+    pub fn because(mut self, cause: impl Into<WaitReason>) -> WaitReason {
         let cause = cause.into();
         if self.is_empty() {
-            return Reason {
-                culprit: cause.culprit.or(self.culprit),
+            return WaitReason {
+                root_cause: cause.root_cause.or(self.root_cause),
                 advice: cause.advice.or(self.advice),
                 ..cause
             };
@@ -65,29 +67,29 @@ impl Reason {
             self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
             self.causes.push(part.to_string());
         }
-        self.culprit = cause.culprit.or(self.culprit);
+        self.root_cause = cause.root_cause.or(self.root_cause);
         self.advice = cause.advice.or(self.advice);
         self
     }
 
     /// Says how a user can end the wait.
-    pub fn advising(self, advice: Advice) -> Reason {
-        Reason { advice: Some(Box::new(advice)), ..self }
+    pub fn advising(self, advice: Advice) -> WaitReason {
+        WaitReason { advice: Some(Box::new(advice)), ..self }
     }
 
-    /// Names the culprit, unless a cause has named one.
-    pub fn blaming(self, culprit: Culprit) -> Reason {
-        Reason { culprit: self.culprit.or_else(|| Some(Box::new(culprit))), ..self }
+    /// Names the root cause, unless a cause has named one.
+    pub fn blaming(self, root_cause: RootCause) -> WaitReason {
+        WaitReason { root_cause: self.root_cause.or_else(|| Some(Box::new(root_cause))), ..self }
     }
 
     /// Returns whether waiting cannot help.
     pub fn is_lasting(&self) -> bool {
-        self.culprit.as_ref().is_some_and(|culprit| !culprit.waiting_helps)
+        self.root_cause.as_ref().is_some_and(|root_cause| !root_cause.waiting_helps)
     }
 
     /// Says what the step waits for.
-    pub fn awaiting(self, awaited: Awaited) -> Reason {
-        Reason { awaited: Some(awaited), ..self }
+    pub fn awaiting(self, awaited: Awaited) -> WaitReason {
+        WaitReason { awaited: Some(awaited), ..self }
     }
 
     /// Returns the reason itself, and then its causes, the most direct one first.
@@ -101,21 +103,21 @@ impl Reason {
     }
 
     /// Changes each part. The function also gets the index of the part.
-    pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
+    pub fn map(&self, change: impl Fn(usize, &str) -> String) -> WaitReason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
-        Reason {
+        WaitReason {
             awaited: self.awaited,
             lets_next_begin: self.lets_next_begin,
-            culprit: self.culprit.clone(),
+            root_cause: self.root_cause.clone(),
             advice: self.advice.clone(),
             ..parts.collect()
         }
     }
 }
 
-impl<T: Into<Reason>> FromIterator<T> for Reason {
-    fn from_iter<I: IntoIterator<Item = T>>(chain: I) -> Reason {
-        chain.into_iter().fold(Reason::default(), Reason::because)
+impl<T: Into<WaitReason>> FromIterator<T> for WaitReason {
+    fn from_iter<I: IntoIterator<Item = T>>(chain: I) -> WaitReason {
+        chain.into_iter().fold(WaitReason::default(), WaitReason::because)
     }
 }
 
@@ -130,18 +132,19 @@ fn parts<'t>(sentence: &'t str, causes: &'t [String]) -> Vec<&'t str> {
 
 impl Failure {
     /// Adds a cause, with its own causes, to the end of the message.
-    pub fn because(self, cause: impl Into<Reason>) -> Failure {
+    pub fn because(self, cause: impl Into<WaitReason>) -> Failure {
         self.continued(BECAUSE, &cause.into())
     }
 
-    /// Names the culprit, unless a cause has named one.
-    pub fn blaming(self, culprit: Culprit) -> Failure {
-        Failure { culprit: self.culprit.or_else(|| Some(Box::new(culprit))), ..self }
+    /// Names the root cause, unless a cause has named one.
+    pub fn blaming(self, root_cause: RootCause) -> Failure {
+        Failure { root_cause: self.root_cause.or_else(|| Some(Box::new(root_cause))), ..self }
     }
 
     /// Returns whether a node does not answer, and can still come back.
     pub fn is_absence(&self) -> bool {
-        let is_away = self.culprit.as_ref().is_some_and(|culprit| culprit.is_down && culprit.waiting_helps);
+        let is_away =
+            self.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down && root_cause.waiting_helps);
         is_away && self.class != Class::Final
     }
 
@@ -156,7 +159,7 @@ impl Failure {
     }
 
     /// Adds the reason for which the step has waited to the end of the message.
-    pub fn waiting_for(self, reason: &Reason) -> Failure {
+    pub fn waiting_for(self, reason: &WaitReason) -> Failure {
         let subject = |index, part: &str| match part.strip_prefix("waiting for ") {
             Some(subject) if index == 0 => subject.to_string(),
             _ => part.to_string(),
@@ -172,14 +175,14 @@ impl Failure {
         }
     }
 
-    fn continued(mut self, words: &str, reason: &Reason) -> Failure {
+    fn continued(mut self, words: &str, reason: &WaitReason) -> Failure {
         if !reason.is_empty() {
             self.message = format!("{}{words}{reason}", self.message);
             let earlier = self.causes.take().unwrap_or_default().into_vec();
             self.causes =
                 Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
         }
-        self.culprit = reason.culprit.clone().or(self.culprit);
+        self.root_cause = reason.root_cause.clone().or(self.root_cause);
         if let Some(advice) = &reason.advice {
             self.hint = Advice::join([&**advice, &self.hint]);
         }
@@ -187,9 +190,14 @@ impl Failure {
     }
 
     /// Returns the message as a chain of causes.
-    pub fn reason(&self) -> Reason {
+    pub fn reason(&self) -> WaitReason {
         let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
-        Reason { sentence: self.message.clone(), causes, culprit: self.culprit.clone(), ..Reason::default() }
+        WaitReason {
+            sentence: self.message.clone(),
+            causes,
+            root_cause: self.root_cause.clone(),
+            ..WaitReason::default()
+        }
     }
 }
 
@@ -266,9 +274,9 @@ fn plain(warnings: &[String]) -> Vec<Finding> {
     warnings.iter().map(Finding::plain).collect()
 }
 
-impl From<String> for Reason {
-    fn from(sentence: String) -> Reason {
-        Reason { sentence, ..Reason::default() }
+impl From<String> for WaitReason {
+    fn from(sentence: String) -> WaitReason {
+        WaitReason { sentence, ..WaitReason::default() }
     }
 }
 
@@ -278,14 +286,14 @@ impl From<String> for Note {
     }
 }
 
-like_text!(Reason, sentence);
+like_text!(WaitReason, sentence);
 like_text!(Note, sentence);
 
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {
     use super::{
-        Advice, Awaited, BECAUSE, Culprit, Deserialize, Finding, Note, Reason, Serialize, WAITING_FOR,
-        WARNING, plain,
+        Advice, Awaited, BECAUSE, Deserialize, Finding, Note, RootCause, Serialize, WAITING_FOR, WARNING,
+        WaitReason, plain,
     };
     use crate::problem::advice::as_hint;
 
@@ -299,42 +307,42 @@ mod old {
         causes: Option<Vec<String>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         awaited: Option<Awaited>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        culprit: Option<Box<Culprit>>,
+        #[serde(rename = "culprit", skip_serializing_if = "Option::is_none")]
+        root_cause: Option<Box<RootCause>>,
         #[serde(flatten, with = "as_hint")]
         advice: Advice,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lets_next_begin: bool,
     }
 
-    impl From<Reason> for StoredReason {
-        fn from(reason: Reason) -> StoredReason {
-            let culprit = reason.culprit.clone();
+    impl From<WaitReason> for StoredReason {
+        fn from(reason: WaitReason) -> StoredReason {
+            let root_cause = reason.root_cause.clone();
             let advice = reason.advice.as_deref().cloned().unwrap_or_default();
             let plain = StoredReason {
                 reason: reason.to_string(),
                 causes: None,
                 awaited: None,
-                culprit,
+                root_cause,
                 advice,
                 lets_next_begin: reason.lets_next_begin,
             };
-            match Reason::from(plain.clone()) == reason {
+            match WaitReason::from(plain.clone()) == reason {
                 true => plain,
                 false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
             }
         }
     }
 
-    impl From<StoredReason> for Reason {
-        fn from(stored: StoredReason) -> Reason {
-            let StoredReason { reason, causes, awaited, culprit, advice, lets_next_begin } = stored;
+    impl From<StoredReason> for WaitReason {
+        fn from(stored: StoredReason) -> WaitReason {
+            let StoredReason { reason, causes, awaited, root_cause, advice, lets_next_begin } = stored;
             let advice = (advice != Advice::default()).then(|| Box::new(advice));
             if let Some(causes) = causes {
-                return Reason { sentence: reason, causes, awaited, culprit, advice, lets_next_begin };
+                return WaitReason { sentence: reason, causes, awaited, root_cause, advice, lets_next_begin };
             }
             let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            Reason { awaited, culprit, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
+            WaitReason { awaited, root_cause, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
         }
     }
 
@@ -397,7 +405,7 @@ mod tests {
 
     #[test]
     fn text_from_outside_is_one_part() {
-        let reason = stored(&Reason::from("another drain").because(OUTSIDE));
+        let reason = stored(&WaitReason::from("another drain").because(OUTSIDE));
         assert_eq!((reason.parts(), reason.awaited), (vec!["another drain", OUTSIDE], None));
         assert_eq!(stored(&Failure::last(OUTSIDE)).reason().parts(), [OUTSIDE]);
         let note = stored(&Note::from(OUTSIDE));
@@ -408,7 +416,7 @@ mod tests {
 
     #[test]
     fn a_timeout_keeps_the_causes_of_the_wait() {
-        let waited = Reason::from("waiting for w1").because("it is off");
+        let waited = WaitReason::from("waiting for w1").because("it is off");
         let failure = Failure::last("timed out after 5m").waiting_for(&waited);
         assert_eq!(failure.message, "timed out after 5m, waiting for w1 <- it is off");
         assert_eq!(stored(&failure).reason().parts(), ["timed out after 5m", "w1", "it is off"]);
@@ -420,20 +428,21 @@ mod tests {
     }
 
     #[test]
-    fn the_last_cause_names_the_culprit() {
-        let node = Culprit::node("w2").lasting();
-        let cause = Reason::from("no network").blaming(node.clone());
-        let reason =
-            Reason::from("web lacks a pod").because(cause).blaming(Culprit::workload("shop/Deployment/web"));
-        assert_eq!(stored(&reason.map(|_, part| part.to_uppercase())).culprit.as_deref(), Some(&node));
+    fn the_last_cause_names_the_root_cause() {
+        let node = RootCause::node("w2").lasting();
+        let cause = WaitReason::from("no network").blaming(node.clone());
+        let reason = WaitReason::from("web lacks a pod")
+            .because(cause)
+            .blaming(RootCause::workload("shop/Deployment/web"));
+        assert_eq!(stored(&reason.map(|_, part| part.to_uppercase())).root_cause.as_deref(), Some(&node));
 
-        let failure = Failure::last("timed out after 5m").blaming(Culprit::node("w3")).waiting_for(&reason);
-        assert_eq!(stored(&failure).reason().culprit.as_deref(), Some(&node));
+        let failure = Failure::last("timed out after 5m").blaming(RootCause::node("w3")).waiting_for(&reason);
+        assert_eq!(stored(&failure).reason().root_cause.as_deref(), Some(&node));
     }
 
     #[test]
     fn the_sentences_of_older_versions_are_split() {
-        let reason: Reason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
+        let reason: WaitReason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
         assert_eq!(reason.parts(), ["another drain, so", "pod a"]);
         assert_eq!(reason.awaited, Some(Awaited::AnotherDrain));
         let failure = r#"{"class":"final","message":"no end after 5m, waiting for a <- b"}"#;

@@ -73,15 +73,17 @@ use dsl::program::Effect;
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
-use super::state::{LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
+use super::state::{
+    AttemptPhase, LateStep, Mode, OpenHook, POSTPONER, RunState, ScopeRecord, StepRecord, StepState,
+};
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
-use crate::problem::{Failure, Reason};
+use crate::problem::{Failure, WaitReason};
 use crate::retry::Tries;
 use crate::soak;
 
-impl State {
+impl RunState {
     /// Applies one event. Returns the vertices that can start because of it.
     #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub(super) fn apply(&mut self, plan: &Plan, now: u64, event: &Event) -> Vec<Vertex> {
@@ -90,7 +92,7 @@ impl State {
         self.suspects.add(plan, &self.out_of_service, event);
         self.changes.add(plan, event);
         self.exceptions.add(plan, event);
-        self.applications.add(plan, event);
+        self.workloads.add(plan, event);
         self.node_tests.add(plan, event);
         self.soaks.add(event);
         self.note_early_return(plan, event);
@@ -167,9 +169,9 @@ impl State {
             Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
             Event::WorkFound { step, now: found, before, .. } => self.work_found(plan, *step, found, before),
             Event::WorkBegan { step, handle, .. } => {
-                let record = self.set(*step, StepState::Running { phase: Phase::Following });
+                let record = self.set(*step, StepState::Running { phase: AttemptPhase::Following });
                 record.handle = Some(handle.clone());
-                record.reason = Reason::default();
+                record.reason = WaitReason::default();
             }
             Event::StepWaiting { step, reason, .. } => self.step_mut(*step).reason.clone_from(reason),
             Event::AttemptFailed { step, failure, until, .. } => {
@@ -190,7 +192,7 @@ impl State {
                 }
                 let record = self.set(*step, StepState::Undoing);
                 record.undo_attempt = *attempt;
-                record.reason = Reason::default();
+                record.reason = WaitReason::default();
             }
             Event::UndoDone { step } => {
                 self.replays.undone(plan, *step);
@@ -202,7 +204,7 @@ impl State {
             }
 
             Event::StepWaived { step, by, why, .. } => self.skip_asked(plan, *step, by, why),
-            Event::NodeLeftOut { node, by, why } => self.exclude_node(plan, node, by, why),
+            Event::NodeExcluded { node, by, why } => self.exclude_node(plan, node, by, why),
             Event::RetryAsked { step, .. } => self.retry_asked(plan, *step),
             Event::FindingAccepted(accepted) => self.accepted.push(accepted.clone()),
 
@@ -239,7 +241,7 @@ impl State {
             Event::NodePostponed { node } => drop(self.postponed.insert(node.clone())),
             Event::UndoRetried { step, .. } => self.step_mut(*step).again = false,
             // The time in which pods were moved does not count.
-            Event::CanarySoak(report) if report.phase == soak::Phase::Started => {
+            Event::CanarySoak(report) if report.phase == soak::SoakPhase::Started => {
                 self.scope_mut(report.scope).canaries_done = now
             }
             Event::StepSlow { .. }
@@ -250,7 +252,7 @@ impl State {
             | Event::DoneByHand { .. }
             | Event::ServersLost { .. }
             | Event::Warned { .. }
-            | Event::ApplicationsNoted(_)
+            | Event::WorkloadsNoted(_)
             | Event::ClusterChecked(_)
             | Event::CanarySoak(_)
             | Event::NodeTested(_)
@@ -284,8 +286,8 @@ impl State {
             // The work may have started again before kup ended, so the user must decide once more.
             record.again &= !matches!(record.state, StepState::Running { .. } | StepState::Undoing);
             // If kup ended while it was starting the work, the outcome is unknown, so the step is probed again.
-            if record.state == (StepState::Running { phase: Phase::Starting }) {
-                record.state = StepState::Running { phase: Phase::Probing };
+            if record.state == (StepState::Running { phase: AttemptPhase::Starting }) {
+                record.state = StepState::Running { phase: AttemptPhase::Probing };
             }
         }
     }
@@ -306,7 +308,7 @@ impl State {
             self.repeated_checks.insert(step);
         }
 
-        let record = self.set(step, StepState::Running { phase: Phase::Probing });
+        let record = self.set(step, StepState::Running { phase: AttemptPhase::Probing });
         record.attempt = attempt;
         record.handle = None;
         record.failed = false;
@@ -323,7 +325,7 @@ impl State {
         }
         // During an outage, the step still waits for the same reason.
         if record.tries.outages == 0 {
-            record.reason = Reason::default();
+            record.reason = WaitReason::default();
         }
     }
 
@@ -349,7 +351,7 @@ impl State {
             self.passed_checks.clear();
         }
 
-        let record = self.set(step, StepState::Running { phase: Phase::Starting });
+        let record = self.set(step, StepState::Running { phase: AttemptPhase::Starting });
         record.starts += 1;
         record.undo_round = record.undo_attempt;
         if record.undo_state.as_ref().is_none_or(crate::check::is_pending) {
@@ -360,7 +362,7 @@ impl State {
         }
         if record.tries.outages == 0 {
             // The step may have waited because of a law.
-            record.reason = Reason::default();
+            record.reason = WaitReason::default();
         }
     }
 
@@ -371,7 +373,7 @@ impl State {
         record.again = false;
         record.tries = record.tries.after(failure, now);
         // The next attempt waits for the same reason.
-        record.reason = if failure.is_outage() { failure.reason() } else { Reason::default() };
+        record.reason = if failure.is_outage() { failure.reason() } else { WaitReason::default() };
     }
 
     fn step_done(
@@ -383,7 +385,7 @@ impl State {
         value: &Value,
     ) -> Vec<Vertex> {
         // The text of a successful check is a message and not a result, because the work was already done.
-        let was_probed = self.step(step).state == StepState::Running { phase: Phase::Probing };
+        let was_probed = self.step(step).state == StepState::Running { phase: AttemptPhase::Probing };
         self.failed_in_a_row = 0;
         self.end(now, step, StepState::Done);
 
@@ -410,7 +412,7 @@ impl State {
         }
 
         if self.mode == Mode::Going
-            && (State::overrides_handler(plan, step, failure) || self.pauses_after(plan, step))
+            && (RunState::overrides_handler(plan, step, failure) || self.pauses_after(plan, step))
         {
             self.stops.add_failure(plan.step(step));
         }
@@ -426,10 +428,10 @@ impl State {
     }
 
     fn note_absence(&mut self, failure: &Failure) {
-        if let Some(culprit) = &failure.culprit
-            && culprit.is_down
+        if let Some(root_cause) = &failure.root_cause
+            && root_cause.is_down
         {
-            self.absent_nodes.insert(culprit.name.clone());
+            self.absent_nodes.insert(root_cause.name.clone());
         }
     }
 
@@ -437,7 +439,7 @@ impl State {
         let record = self.set(step, state);
         record.again = false;
         record.ended_at = Some(now);
-        record.reason = Reason::default();
+        record.reason = WaitReason::default();
     }
 
     fn skip_asked(&mut self, plan: &Plan, step: StepId, by: &str, why: &str) {
@@ -454,7 +456,7 @@ impl State {
 
     fn retry_asked(&mut self, plan: &Plan, step: StepId) {
         // The last decision about the step counts, but a node that was left out stays out.
-        let cancels_skip = !self.rollback_started && self.left_out_node(plan, step).is_none();
+        let cancels_skip = !self.rollback_started && self.excluded_node(plan, step).is_none();
         let record = self.step_mut(step);
         record.again = record.attempt > 0;
         record.gave_way_to = None;
@@ -476,7 +478,7 @@ impl State {
     /// Ends an attempt that has not started its work, if there is one.
     fn end_probe(&mut self, step: StepId) {
         if matches!(self.step(step).state, StepState::Running { .. }) {
-            self.set(step, StepState::Waiting).reason = Reason::default();
+            self.set(step, StepState::Waiting).reason = WaitReason::default();
         }
     }
 
@@ -505,7 +507,7 @@ impl State {
         let Some(node) = plan.subject(id) else { return };
         for lane in plan.around(plan.step(id).scope) {
             if plan.node_of(lane) == Some(node) {
-                self.scope_mut(lane).left_out = true;
+                self.scope_mut(lane).excluded = true;
             }
         }
     }
@@ -516,7 +518,7 @@ impl State {
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
 
         for lane in plan.scope_ids().filter(|lane| plan.node_of(*lane) == Some(node)) {
-            self.scope_mut(lane).left_out = true;
+            self.scope_mut(lane).excluded = true;
             if let Some(each) = self.soaks.lane_excluded(plan, lane) {
                 self.scope_mut(each).lanes_counted -= 1;
             }
@@ -568,9 +570,9 @@ impl State {
     /// Records that a lane of an `each` has ended. If it counts, it can complete the canaries or enlarge the batch.
     fn lane_closed(&mut self, plan: &Plan, now: u64, each: ScopeId, lane: ScopeId) {
         let ScopeKind::Each(lanes) = &plan.scope(each).kind else { return };
-        let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
+        let ScopeRecord { changed, excluded, .. } = *self.scope(lane);
         // A node without a change says nothing about the change. If the lanes only read, each one counts.
-        let counts = !left_out && (changed || !self.scope(each).can_change);
+        let counts = !excluded && (changed || !self.scope(each).can_change);
         let is_canary = counts && self.scope(each).missing_canaries(lanes) > 0;
         self.soaks.lane_closed(plan, each, lane, is_canary);
 
@@ -609,7 +611,7 @@ impl State {
         record.end_place = ended;
         record.ended_at = Some(now);
         record.again = false;
-        record.reason = Reason::default();
+        record.reason = WaitReason::default();
         // The handle is not used again, and that of a drain names all pods of its node.
         record.handle = None;
     }
@@ -635,7 +637,7 @@ impl State {
             if self.step(id).state == StepState::Done && self.step(id).changed {
                 self.step_mut(id).round = self.step(id).attempt;
             }
-            self.set(id, StepState::Waiting).reason = Reason::default();
+            self.set(id, StepState::Waiting).reason = WaitReason::default();
         }
         starting().map(Vertex::Step).collect()
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::state::{State, StepState};
+use super::state::{RunState, StepState};
 use crate::event::Event;
 use crate::plan::{Plan, StepId, service};
 
@@ -16,7 +16,7 @@ pub(super) enum EarlyReturn {
     DrainedAgain,
 }
 
-impl State {
+impl RunState {
     /// Adds an event of the run.
     pub(super) fn note_early_return(&mut self, plan: &Plan, event: &Event) {
         let rolls_back = self.rollback_started || self.node_rollback.is_some();

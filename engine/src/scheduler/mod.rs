@@ -17,7 +17,7 @@ mod input;
 mod operation;
 mod redo;
 mod state;
-mod suspects;
+mod suspect_nodes;
 mod timers;
 
 #[cfg(test)]
@@ -26,12 +26,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::law::{self, Guard};
-use crate::plan::rollback::Analysis;
+use crate::plan::rollback::RollbackAnalysis;
 use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::adoption::{Adopted, AdoptedUndos};
@@ -39,8 +39,10 @@ pub use self::calls::Call;
 use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
-pub use self::operation::{Health, Operation, UnfinishedWork};
-pub use self::state::{Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
+pub use self::operation::{HealthCheck, Operation, UnfinishedWork};
+pub use self::state::{
+    AttemptPhase, Mode, OpenHook, POSTPONER, RunState, ScopeRecord, StepRecord, StepState,
+};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +51,7 @@ pub struct Scheduler {
     seed: u64,
     /// The time of the input that is being handled, in milliseconds since the start of the run.
     now: u64,
-    state: State,
+    state: RunState,
     events: VecDeque<Event>,
     operations: VecDeque<Operation>,
     run: ActiveRun,
@@ -80,7 +82,7 @@ pub struct Scheduler {
     /// The steps of each lane, if the run prepares nodes ahead.
     lane_steps: HashMap<ScopeId, LaneSteps>,
     /// The facts about the plan that only a rollback needs.
-    analysis: OnceLock<Analysis>,
+    analysis: OnceLock<RollbackAnalysis>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
     /// For snapshots of earlier processes: their attempt, and how long the run has been paused since, in milliseconds.
@@ -95,13 +97,13 @@ impl Scheduler {
         let approvals = plan.needed_approvals();
         Scheduler {
             seed,
-            state: State::new(&plan),
+            state: RunState::new(&plan),
             approvals,
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
             lane_steps: decide::lane_steps(&plan),
-            soaks: plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).collect(),
+            soaks: plan.ids().filter(|id| plan.step(*id).kind == VerbKind::Soak).collect(),
             plan,
             ..Scheduler::default()
         }
@@ -166,7 +168,7 @@ impl Scheduler {
     }
 
     /// Returns the state, which is the fold of all events so far.
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &RunState {
         &self.state
     }
 

@@ -56,7 +56,7 @@ pub enum Operation {
         /// Whether the undo is part of a rollback.
         rolls_back: bool,
         /// The health of the node, if the undo uncordons it. If the node is not healthy, the answer is `StaysCordoned`.
-        health: Option<Health>,
+        health: Option<HealthCheck>,
         /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
         awaits_server: bool,
         /// Whether the step is undone alone. Its undo then succeeds only when the cluster works as before.
@@ -83,12 +83,12 @@ pub enum Operation {
     AskServers,
     /// Ask the question of a lane. Answer: `LaneAnswered`, always.
     AskAboutLane(ScopeId),
-    /// Choose the lane whose node disturbs the applications least. Answer: `LaneChosen`, always.
+    /// Choose the lane whose node disturbs the workloads least. Answer: `LaneChosen`, always.
     ChooseLane(Vec<ScopeId>),
     /// Compare the cluster with its baseline after the run's last change. Answer: `ClusterCompared`, always.
     CompareCluster(StepId),
     /// Perform a part of a canary soak, until the run stops. Answers: `Soaked`, for each wait and for the result.
-    Soak(Box<crate::soak::Task>),
+    Soak(Box<crate::soak::SoakTask>),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.
@@ -102,7 +102,7 @@ pub enum Operation {
 
 /// How the driver finds out whether a node is healthy.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Health {
+pub enum HealthCheck {
     /// This wait of the plan must succeed.
     Wait(StepId),
     /// No wait can show it, because the node looked healthy while pods failed there, with this cause.

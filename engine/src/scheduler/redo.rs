@@ -1,14 +1,14 @@
 //! Records the steps that must run again, because a step was undone after its successors had started. They keep their place
 //! in the graph, where they count as passed. `decide/redo.rs` gives them their order.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
-use super::state::{Phase, State, StepState};
+use super::state::{AttemptPhase, RunState, StepState};
 use crate::claim::Name;
 use crate::component::versioned;
 use crate::plan::{Plan, StepId, Undo, rollback, service};
 
-impl State {
+impl RunState {
     /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.
     pub(super) fn note_undo(&mut self, plan: &Plan, undone: StepId) {
         if self.rollback_started || !matches!(self.step(undone).state, StepState::Done | StepState::Skipped) {
@@ -38,14 +38,14 @@ impl State {
     pub(super) fn note_lost_work(&mut self, plan: &Plan, lost: StepId) {
         self.add_redo(plan, lost);
         let record = self.set(lost, StepState::Waiting);
-        if plan.step(lost).kind == Kind::Restart {
+        if plan.step(lost).kind == VerbKind::Restart {
             record.round = record.attempt;
         }
 
         // A law may hold a kubelet until this API server is back, which waits for all attempts.
         if Name::ApiServer.is_in(&plan.step(lost).ensures) {
             for id in plan.ids().filter(|id| *id > lost && versioned(plan.step(*id)).next().is_some()) {
-                if self.step(id).state == (StepState::Running { phase: Phase::Probing }) {
+                if self.step(id).state == (StepState::Running { phase: AttemptPhase::Probing }) {
                     self.end_attempt(plan, id);
                 }
             }
@@ -98,7 +98,7 @@ impl State {
 
     fn add_redo(&mut self, plan: &Plan, id: StepId) {
         self.redo.insert(id);
-        if let Some(node) = self.left_out_node(plan, id) {
+        if let Some(node) = self.excluded_node(plan, id) {
             self.step_mut(id).skipped_by.get_or_insert(format!("{node} was excluded"));
         }
     }
@@ -123,7 +123,7 @@ impl State {
         let restart = plan.step(id);
         let is_in_lane = |change: &StepId| plan.lane_or_stage(*change) == plan.lane_or_stage(id);
         let is_for_other_lanes = plan.repeats_in_rollback(id) && !restart.undo_after.iter().any(is_in_lane);
-        (is_for_other_lanes && restart.kind != Kind::Command) || self.is_needless_restart(plan, id)
+        (is_for_other_lanes && restart.kind != VerbKind::Command) || self.is_needless_restart(plan, id)
     }
 
     /// Lets a step that has succeeded run again, such as the restart after an installation.

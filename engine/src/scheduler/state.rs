@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
 use super::changes::Changes;
 use super::early_returns::EarlyReturns;
-use super::suspects::Suspects;
-use crate::applications::Notes;
+use super::suspect_nodes::Suspects;
 use crate::check::UnfinishedChange;
 use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
@@ -18,16 +17,17 @@ use crate::law::OutOfService;
 use crate::node_test;
 use crate::plan::rollback::Replays;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, Reason};
+use crate::problem::{Accepted, Failure, WaitReason};
 use crate::retry::Tries;
 use crate::stop::Stops;
+use crate::workloads::WorkloadNotes;
 
 /// The name in the journal for a skip of the downloads of a worker that does not answer.
 pub const POSTPONER: &str = "`on failure`";
 
 /// The state of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct State {
+pub struct RunState {
     /// The mode of the run as a whole.
     pub mode: Mode,
     /// Whether the run has started.
@@ -58,12 +58,12 @@ pub struct State {
     pub exceptions: Exceptions,
     /// The findings that were accepted after the run had started.
     pub accepted: Vec<Accepted>,
-    /// How healthy the applications were before the drains.
-    pub applications: Notes,
+    /// How healthy the workloads were before the drains.
+    pub workloads: WorkloadNotes,
     /// The facts of the nodes before their first change.
-    pub node_tests: node_test::Notes,
+    pub node_tests: node_test::NodeTestNotes,
     /// The soaks after the canaries.
-    pub soaks: crate::soak::Notes,
+    pub soaks: crate::soak::SoakNotes,
     /// The gates whose approval was given.
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.
@@ -169,7 +169,7 @@ pub enum StepState {
     /// An attempt is in progress.
     Running {
         /// The phase of the attempt.
-        phase: Phase,
+        phase: AttemptPhase,
     },
     /// An attempt failed, and the next one will follow.
     BackingOff {
@@ -206,7 +206,7 @@ impl StepState {
 
 /// The phase of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum AttemptPhase {
     /// The action checks whether there is work.
     Probing,
     /// The action starts the work.
@@ -223,7 +223,7 @@ pub struct StepRecord {
     /// The number of the last attempt. Numbers are never reused, not even after a resume.
     pub attempt: u32,
     /// The reason why the step waits; empty if it does not.
-    pub reason: Reason,
+    pub reason: WaitReason,
     /// The state before the first change, which an undo needs. From then on the step may have
     /// changed something.
     pub undo_state: Option<Value>,
@@ -299,7 +299,7 @@ pub struct ScopeRecord {
     /// Whether one of its steps has started a change of something that runs. A download is no such change.
     pub(super) begun: bool,
     /// For the lane of a node: whether a user has left the node out, or the node has left the cluster.
-    pub(super) left_out: bool,
+    pub(super) excluded: bool,
     /// For an `each`: when its soak time began.
     pub canaries_done: u64,
     /// For an `each`: the index of the current batch size in [`Lanes::batches`].
@@ -328,9 +328,9 @@ impl ScopeRecord {
     }
 }
 
-impl State {
+impl RunState {
     /// Creates the state of a run that has not started.
-    pub(super) fn new(plan: &Plan) -> State {
+    pub(super) fn new(plan: &Plan) -> RunState {
         // Count the predecessors of each vertex.
         let vertices = plan.graph.node_indices().map(|vertex| vertex.index() + 1).max().unwrap_or(0);
         let mut pending = vec![0; vertices];
@@ -357,7 +357,7 @@ impl State {
             queues.insert(id, of_each);
         }
 
-        State { steps, scopes, pending, queues, ..State::default() }
+        RunState { steps, scopes, pending, queues, ..RunState::default() }
     }
 
     /// Returns the record of a step.
@@ -397,7 +397,7 @@ impl State {
     }
 
     /// Returns the node of a step or of its lane if a user has left it out, for example because its machine is lost.
-    pub(super) fn left_out_node<'p>(&self, plan: &'p Plan, step: StepId) -> Option<&'p str> {
+    pub(super) fn excluded_node<'p>(&self, plan: &'p Plan, step: StepId) -> Option<&'p str> {
         plan.nodes_of(step).find(|node| self.is_excluded(node))
     }
 
@@ -420,12 +420,12 @@ impl State {
         self.late.iter().any(|late| late.step == id)
     }
 
-    /// Returns whether a failure pauses the run, whatever `on failure` says. Only the waits that protect applications do this
+    /// Returns whether a failure pauses the run, whatever `on failure` says. Only the waits that protect workloads do this
     /// against a rollback, which would drain more nodes. A check that the user has written leads to the user's handler.
     pub(super) fn overrides_handler(plan: &Plan, failed: StepId, failure: &Failure) -> bool {
         let step = plan.step(failed);
         let is_own_check =
-            step.effect == Effect::Reads && step.kind != Kind::Recovery && !failure.is_regression;
+            step.effect == Effect::Reads && step.kind != VerbKind::Recovery && !failure.is_regression;
         let ends_run = matches!(plan.on_failure, OnFailure::Rollback | OnFailure::Abort);
         failure.pauses && !(is_own_check && ends_run)
     }

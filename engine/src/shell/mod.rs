@@ -4,7 +4,7 @@ pub mod syntax;
 
 use std::collections::HashMap;
 
-use self::syntax::{Link, Part, VARIABLE, parse};
+use self::syntax::{Link, ShellPart, VARIABLE, parse};
 
 /// The commands whose arguments set variables.
 const DECLARATIONS: [&str; 3] = ["export", "local", "readonly"];
@@ -143,7 +143,7 @@ impl Walk {
     }
 
     /// Adds a command. Its substitutions begin at the index `first`.
-    fn command(&mut self, part: &Part, words: &[String], first: usize, level: usize) -> Option<()> {
+    fn command(&mut self, part: &ShellPart, words: &[String], first: usize, level: usize) -> Option<()> {
         let [program, rest @ ..] = words else { return Some(()) };
         let file = part.file.as_ref().and_then(|(path, _)| self.expand(path).pop());
         let file = file.filter(|path| path != "/dev/null");

@@ -44,7 +44,7 @@ impl Link {
 
 /// A command, or a keyword.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Part {
+pub struct ShellPart {
     /// How it depends on the previous command.
     pub link: Link,
     /// The keyword, unless this is a command.
@@ -75,8 +75,8 @@ enum Role {
 
 #[derive(Default)]
 struct Parser {
-    parts: Vec<Part>,
-    part: Part,
+    parts: Vec<ShellPart>,
+    part: ShellPart,
     word: Option<String>,
     role: Role,
     line: usize,
@@ -87,7 +87,7 @@ struct Parser {
 }
 
 /// Returns the commands and keywords of a text, in order.
-pub fn parse(text: &str) -> Vec<Part> {
+pub fn parse(text: &str) -> Vec<ShellPart> {
     let mut parser = Parser::default();
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
@@ -237,7 +237,7 @@ mod tests {
 
     /// Returns the parts of a text, with a `,` between words and a `%` around variables.
     fn shown(text: &str) -> String {
-        let show = |part: &Part| {
+        let show = |part: &ShellPart| {
             let file = part
                 .file
                 .iter()

@@ -5,20 +5,20 @@ use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::{Gate, StepId};
-use engine::problem::{Remedy, Values, culprit};
+use engine::problem::{Remedy, Values, root_cause};
 use engine::scheduler::{Mode, StepState};
 use stdlib::finding::NODE_TEST;
 use stdlib::name_to_accept;
 
 use super::before_run::new_values;
-use super::remaining::{deleted_nodes, for_left_out_nodes, for_other_nodes, only_for};
+use super::remaining::{deleted_nodes, for_excluded_nodes, for_other_nodes, only_for};
 use super::{addons, release};
 use crate::record::later_runs::LaterRuns;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
-use crate::record::{culprits, new_settings, stored_playbook};
+use crate::record::{new_settings, root_causes, stored_playbook};
 use crate::wording::first_of;
-use crate::{Context, one_line};
+use crate::{CommandContext, one_line};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
@@ -26,24 +26,24 @@ const AFTER_ABORT: &str = "a new run checks every step again and does whatever i
                            undoes this run's changes";
 
 /// Returns the [`proposals`] for a run, with the options by which they reach it.
-pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
+pub fn for_run(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<String> {
     proposals(cx, saved, alive).iter().map(|command| command.line(saved)).collect()
 }
 
 /// Returns the same, each after its label in plain output.
-pub fn for_script(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<(String, String)> {
+pub fn for_script(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<(String, String)> {
     let all = proposals(cx, saved, alive);
     all.iter().map(|command| (command.plain_label(saved), command.line(saved))).collect()
 }
 
 /// Returns the label and the line of each command, for a person who enters it now. It names the run only if it has to.
-pub fn for_person(cx: &Context, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
+pub fn for_person(cx: &CommandContext, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
     let run = if !commands.is_empty() && saved.is_last(cx) { "" } else { saved.id() };
     commands.iter().map(|command| (one_line(&command.label()), command.line_with(saved, run))).collect()
 }
 
 /// Returns a command such as `kup report` in the same form.
-pub fn verb_for_person(cx: &Context, saved: &RunRecord, verb: &str) -> String {
+pub fn verb_for_person(cx: &CommandContext, saved: &RunRecord, verb: &str) -> String {
     if saved.is_last(cx) { saved.options.complete(&format!("kup {verb}")) } else { saved.command(verb) }
 }
 
@@ -63,7 +63,7 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
 
         let node = plan.step(step).node.as_deref();
         // An excluded node blocks nothing, and accepting its regression would let the other nodes pass with it too.
-        let is_excluded = node.is_some_and(|node| state.applications.left_out_nodes.contains(node));
+        let is_excluded = node.is_some_and(|node| state.workloads.excluded_nodes.contains(node));
         if is_excluded && state.can_go_forward() {
             continue;
         }
@@ -93,7 +93,7 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
-pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+pub fn proposals(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
     if alive && saved.state().mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
     }
@@ -105,7 +105,7 @@ pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> 
 }
 
 /// Returns what a person can choose from: the [`proposals`], and the command that accepts the findings.
-pub fn alternatives(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+pub fn alternatives(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
     let mut all = proposals(cx, saved, alive);
     if all.iter().any(Proposal::resumes) || (saved.state().rollback_started && !all.is_empty()) {
         all.extend(accepting(saved));
@@ -119,7 +119,7 @@ pub fn approval() -> Proposal {
 }
 
 /// Returns the next commands that follow from the journal of a run.
-fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
+fn by_own_state(cx: &CommandContext, saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
@@ -153,7 +153,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     match state.mode {
         Mode::Finished(Outcome::Done) => {
             commands.extend(for_other_nodes(cx, saved));
-            commands.extend(for_left_out_nodes(cx, saved));
+            commands.extend(for_excluded_nodes(cx, saved));
         }
         Mode::Finished(Outcome::Compensated) => {}
         Mode::RollingBack => commands.push(resume),
@@ -180,21 +180,21 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             }
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
-            commands.extend(culprits::worker_downgrade(saved));
+            commands.extend(root_causes::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
             commands.extend(node_rollbacks(saved));
-            commands.extend(culprits::renewal_of_others(saved));
+            commands.extend(root_causes::renewal_of_others(saved));
             let undoes_nothing = saved.kept_certificates().is_some()
                 && !saved.plan().ids().any(|id| saved.scheduler().can_undo(id));
-            if saved.plan().has_work() && !undoes_nothing && !culprits::is_beyond_rollback(saved) {
+            if saved.plan().has_work() && !undoes_nothing && !root_causes::is_beyond_rollback(saved) {
                 commands.extend(rollback);
             }
         }
     }
 
-    commands.extend(culprits::replacement(saved));
+    commands.extend(root_causes::replacement(saved));
 
-    // While applications are down, the first command is the one that brings their node back.
+    // While workloads are down, the first command is the one that brings their node back.
     let mut needed = saved.scheduler().needed_nodes();
     let tried = kept_cordoned(saved);
     needed.retain(|node| !tried.contains(node));
@@ -215,15 +215,15 @@ fn kept_cordoned(saved: &RunRecord) -> Vec<&str> {
 
 /// Returns the command that continues a run as it is.
 fn resume(saved: &RunRecord) -> Proposal {
-    let all = culprits::of_run(saved);
-    let named = all.iter().filter(|culprit| culprit.kind != culprit::Kind::Cluster);
-    let broken: Vec<String> = named.map(|culprit| culprit.name.clone()).collect();
+    let all = root_causes::of_run(saved);
+    let named = all.iter().filter(|root_cause| root_cause.kind != root_cause::RootCauseKind::Cluster);
+    let broken: Vec<String> = named.map(|root_cause| root_cause.name.clone()).collect();
 
     let purpose = if saved.state().goes_back() {
         "continue the rollback".to_string()
     } else if !addons::skips(saved).is_empty() {
         "after fixing the add-on".to_string()
-    } else if saved.unsolved_failures().iter().any(|(step, _)| culprits::has_commands(saved, *step)) {
+    } else if saved.unsolved_failures().iter().any(|(step, _)| root_causes::has_commands(saved, *step)) {
         "after running the hinted command".to_string()
     } else if !broken.is_empty() {
         format!("after repairing {}", first_of(&broken))
@@ -238,7 +238,7 @@ fn resume(saved: &RunRecord) -> Proposal {
 /// Returns the commands that roll back the nodes with a failure and the rejected canaries, one node each.
 pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
     let scheduler = saved.scheduler();
-    let mut nodes = culprits::nodes_to_roll_back(saved);
+    let mut nodes = root_causes::nodes_to_roll_back(saved);
     if let Some(Gate::Scope(each)) = saved.state().refused_approval
         && let Some(each) = saved.plan().lanes(each).filter(|_| nodes.is_empty())
     {
@@ -269,7 +269,7 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     commands.extend(addons::skips(saved));
     commands.extend(addons::rollback_during_rollout(saved));
 
-    let without = culprits::workers_to_leave_out(saved);
+    let without = root_causes::workers_to_exclude(saved);
     if without.is_empty() {
         commands.extend(skip_of_last_wait(saved));
     } else if state.can_go_forward() {
@@ -335,7 +335,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
-    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
+    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::VerbKind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     if is_last && plan.has_rollback_window() {
         args.set_stored(plan, "way_back", "0s");

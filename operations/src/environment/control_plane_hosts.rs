@@ -5,18 +5,18 @@ use std::path::Path;
 use runtime::failed_read::OrLog;
 use runtime::port::WITHOUT_API;
 use runtime::real;
-use stdlib::hosts::{Host, Role, ssh_list};
+use stdlib::hosts::{HostEntry, HostRole, ssh_list};
 
 use super::read_hosts;
 use crate::options::GlobalOptions;
 use crate::record::cluster_identity;
-use crate::{Context, Error, Result, shell_word};
+use crate::{CommandContext, Error, Result, shell_word};
 
 const LIST_ALL: &str =
     "`--ssh` must list every control plane node that is up, not a load balancer: `--ssh USER@HOST,USER@HOST`";
 
 /// Returns the hosts of a run with `--no-cluster` and without a hosts file.
-pub(super) fn from_option(cx: &Context, ssh: Option<&str>) -> Result<Vec<Host>> {
+pub(super) fn from_option(cx: &CommandContext, ssh: Option<&str>) -> Result<Vec<HostEntry>> {
     let missing = || "`--no-cluster` needs `--hosts FILE`, or the control plane nodes in `--ssh`".to_string();
     ssh.ok_or_else(missing).and_then(ssh_list::parse).map_err(|why| {
         let mut error = Error::usage(why).hint(LIST_ALL);
@@ -28,7 +28,7 @@ pub(super) fn from_option(cx: &Context, ssh: Option<&str>) -> Result<Vec<Host>> 
 }
 
 /// Adds the control plane nodes to each run that a connection error proposes, because that run cannot ask the API for them.
-pub(super) fn complete(cx: &Context, mut error: Error) -> Error {
+pub(super) fn complete(cx: &CommandContext, mut error: Error) -> Error {
     if error.hints.iter().any(|hint| hint == WITHOUT_API) {
         error.hints.extend(stdlib::inventory::expiry_hint(&error.message).map(String::from));
     }
@@ -43,11 +43,11 @@ pub(super) fn complete(cx: &Context, mut error: Error) -> Error {
 }
 
 /// Returns the option that most likely leads to the control plane. It leaves out the workers, which may be down.
-fn guess(cx: &Context) -> Option<String> {
+fn guess(cx: &CommandContext) -> Option<String> {
     let mut destinations = Vec::new();
     if let Some(file) = ssh_list::option(&cx.global.cluster, "--hosts") {
         let mut hosts = read_hosts(Path::new(&file)).unwrap_or_default();
-        hosts.retain(|host| host.roles.contains(&Role::ControlPlane));
+        hosts.retain(|host| host.roles.contains(&HostRole::ControlPlane));
         if hosts.iter().any(|host| host.sudo_password.is_some()) {
             return Some(format!("--hosts {}", shell_word(&file)));
         }
@@ -62,7 +62,7 @@ fn guess(cx: &Context) -> Option<String> {
     Some(format!("--ssh {}", shell_word(&destinations.join(","))))
 }
 
-fn from_last_run(cx: &Context) -> Option<Vec<String>> {
+fn from_last_run(cx: &CommandContext) -> Option<Vec<String>> {
     let cluster = cluster_identity::from_runs(cx)?;
     let (folder, _) =
         cluster_identity::real_runs(cx).into_iter().rfind(|(_, header)| header.cluster == cluster)?;
@@ -73,7 +73,7 @@ fn from_last_run(cx: &Context) -> Option<Vec<String>> {
 }
 
 /// Returns the node in `--ssh`, or else the API server's host.
-fn from_options(cx: &Context) -> Option<String> {
+fn from_options(cx: &CommandContext) -> Option<String> {
     let ssh = ssh_list::option(&cx.global.cluster, "--ssh").unwrap_or_default();
     if ssh_list::parse(&ssh).is_ok() {
         return Some(ssh);

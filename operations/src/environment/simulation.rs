@@ -16,7 +16,7 @@ use runtime::journal::{JournalError, RunDir, Store};
 use runtime::port::Ports;
 use serde::{Deserialize, Serialize};
 use sim::faults::FaultKind;
-use stdlib::hosts::{Host, Role};
+use stdlib::hosts::{HostEntry, HostRole};
 
 use self::history::History;
 pub(crate) use self::history::runs_on_cluster;
@@ -24,9 +24,9 @@ use self::shape::{must_have_node, parse_fault, parse_shape};
 use crate::error::reason;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, SIMULATION_FILE};
-use crate::record::place::store_of;
+use crate::record::run_location::store_of;
 use crate::record::run_record::RunRecord;
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 const VERSION: u32 = 1;
 
@@ -63,7 +63,7 @@ struct Line {
 
 impl Simulation {
     /// Reads the options of a simulation. `sim` is a shape, or names the cluster of a run.
-    pub(crate) fn read(cx: &Context, sim: &str, args: &RunOptions) -> Result<Simulation> {
+    pub(crate) fn read(cx: &CommandContext, sim: &str, args: &RunOptions) -> Result<Simulation> {
         let Some(run) = sim.strip_prefix(OF_RUN) else {
             return Simulation::parse(sim, args.seed.unwrap_or(0), &args.fault)?.with_answers(&args.answer);
         };
@@ -108,7 +108,7 @@ impl Simulation {
     /// Adds the answers of commands, and the nodes that join or leave. Fails if a node does not exist.
     pub(crate) fn with(
         self,
-        answers: Vec<sim::Answer>,
+        answers: Vec<sim::CommandAnswer>,
         joins: Vec<sim::Join>,
         leaves: Vec<sim::Leave>,
     ) -> Result<Simulation> {
@@ -124,14 +124,20 @@ impl Simulation {
             let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
             let line = line.to_string();
             let output = output.to_string();
-            self.shape.answers.push(sim::Answer { line, node: None, output, code: 0, after: Duration::ZERO });
+            self.shape.answers.push(sim::CommandAnswer {
+                line,
+                node: None,
+                output,
+                code: 0,
+                after: Duration::ZERO,
+            });
         }
         Ok(self)
     }
 
     /// Warns of each answer that fits no command of a plan. An answer can be for a line of a script file, which the plan
     /// does not have.
-    pub fn warn_of_unused_answers(&self, cx: &Context, plan: &Plan) {
+    pub fn warn_of_unused_answers(&self, cx: &CommandContext, plan: &Plan) {
         let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
         let others =
             undos.chain(plan.hooks.iter().flat_map(|hook| &hook.steps)).flat_map(|step| step.args.values());
@@ -156,7 +162,7 @@ impl Simulation {
 
     /// Starts the cluster for a command, and repeats all earlier runs on it. `own` is the saved run that the command
     /// continues. If the simulated machine with kup crashes (fault F42), kup ends at once.
-    pub async fn connect(&self, cx: &Context, own: Option<&RunRecord>) -> Result<Ports> {
+    pub async fn connect(&self, cx: &CommandContext, own: Option<&RunRecord>) -> Result<Ports> {
         let cluster = match self.history.get() {
             Some(history) => history.rebuild(cx, self, own).await?,
             None => self.start(),
@@ -187,7 +193,7 @@ impl Simulation {
     }
 
     /// Warns of each fault of this run that has not occurred.
-    pub(crate) fn warn_of_missed_faults(&self, cx: &Context) {
+    pub(crate) fn warn_of_missed_faults(&self, cx: &CommandContext) {
         let missed = self.started().map(|cluster| cluster.missed_faults_among(&self.faults));
         missed.iter().flatten().for_each(|why| cx.report(Notice::MissedFault { why }));
     }
@@ -209,30 +215,32 @@ impl Simulation {
 
     /// Returns the hosts file. For a cluster, it contains the members of an external etcd. Without a cluster, it contains
     /// all hosts.
-    pub(crate) fn hosts(&self) -> Vec<Host> {
+    pub(crate) fn hosts(&self) -> Vec<HostEntry> {
         if !self.no_cluster || !self.shape.hosts.is_empty() {
             return Simulation::hosts_of(&self.shape);
         }
-        let host = |name: String| Host {
+        let host = |name: String| HostEntry {
             ssh: name.clone(),
             name,
-            roles: vec![Role::ControlPlane],
-            ..Host::default()
+            roles: vec![HostRole::ControlPlane],
+            ..HostEntry::default()
         };
         self.shape.control_plane_names().into_iter().map(host).collect()
     }
 
     /// Returns the hosts file of a shape. It also has the control plane hosts that are not nodes.
-    pub(crate) fn hosts_of(shape: &sim::Shape) -> Vec<Host> {
+    pub(crate) fn hosts_of(shape: &sim::Shape) -> Vec<HostEntry> {
         let is_outside = shape.components == sim::Components::HardWay;
         let servers = shape.control_plane_names().into_iter().filter(|_| is_outside);
-        let etcd = shape.etcd_services().into_iter().map(|name| (name, Some(Role::Etcd)));
+        let etcd = shape.etcd_services().into_iter().map(|name| (name, Some(HostRole::Etcd)));
         let plain = shape.hosts.iter().map(|name| (name.clone(), None));
-        let mut roles: indexmap::IndexMap<String, Vec<Role>> = indexmap::IndexMap::new();
-        for (name, role) in servers.map(|name| (name, Some(Role::ControlPlane))).chain(etcd).chain(plain) {
+        let mut roles: indexmap::IndexMap<String, Vec<HostRole>> = indexmap::IndexMap::new();
+        for (name, role) in servers.map(|name| (name, Some(HostRole::ControlPlane))).chain(etcd).chain(plain)
+        {
             roles.entry(name).or_default().extend(role);
         }
-        let host = |(name, roles): (String, _)| Host { ssh: name.clone(), name, roles, ..Host::default() };
+        let host =
+            |(name, roles): (String, _)| HostEntry { ssh: name.clone(), name, roles, ..HostEntry::default() };
         roles.into_iter().map(host).collect()
     }
 
@@ -296,7 +304,7 @@ impl Simulation {
 }
 
 /// Repairs a node in the simulated cluster of a run, for all later commands. See [`sim::Cluster::repair`].
-pub fn repair(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
+pub fn repair(cx: &CommandContext, saved: &RunRecord, node: &str) -> Result<()> {
     if !saved.is_simulated() {
         let error = Error::usage(format!("run {} is not simulated", saved.id()));
         return Err(

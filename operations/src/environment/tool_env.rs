@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use runtime::port::{Command, Encryption, Output, Shell, ShellError, Shells};
-use runtime::real::{Cluster, ToolAccess};
+use runtime::real::{ClusterClient, ToolAccess};
 use serde_json::json;
 
 use crate::digest::digest;
@@ -26,7 +26,7 @@ use crate::error::reason;
 #[derive(Clone)]
 struct ToolEnv {
     shells: Arc<dyn Shells>,
-    cluster: Cluster,
+    cluster: ClusterClient,
     /// The folder for the files that select a context.
     folder: Option<PathBuf>,
     /// Only one task writes such a file.
@@ -36,7 +36,7 @@ struct ToolEnv {
 /// Lets all local commands use this cluster. `folder` is created with the first command.
 pub(crate) fn with_cluster(
     shells: Arc<dyn Shells>,
-    cluster: Cluster,
+    cluster: ClusterClient,
     folder: Option<PathBuf>,
 ) -> Arc<dyn Shells> {
     Arc::new(ToolEnv { shells, cluster, folder, writes: Arc::default() })
@@ -134,7 +134,7 @@ impl Shell for ToolEnv {
 
 #[cfg(test)]
 mod tests {
-    use runtime::real::{Connect, Local, connect};
+    use runtime::real::{Connect, LocalHost, connect};
 
     use super::*;
 
@@ -142,10 +142,10 @@ mod tests {
 
     impl Shells for Machines {
         fn on(&self, _: &str) -> Arc<dyn Shell> {
-            Arc::new(Local)
+            Arc::new(LocalHost)
         }
         fn here(&self) -> Arc<dyn Shell> {
-            Arc::new(Local)
+            Arc::new(LocalHost)
         }
     }
 

@@ -11,8 +11,8 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use serde::{Deserialize, Serialize};
 
-use super::file::{Cluster, Fleet};
-use super::progress::{ClusterLine, ClusterState, command, of_cluster};
+use super::file::{Fleet, FleetCluster};
+use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
 use super::record::{Line, Process, Record};
 use super::side_by_side;
 use super::target::{Chosen, Today, WindowText};
@@ -21,7 +21,7 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_summary::ClusterSummary;
 use crate::record::key;
 use crate::wording::first_of;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// How long a cluster can take to list its nodes.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -80,9 +80,9 @@ struct Facts {
 }
 
 /// Gives each wave its version and each cluster its goal. Returns the lines that `kup fleet apply` adds to the record.
-pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
+pub(super) fn assign(cx: &CommandContext, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
     let record = Record::read(cx, fleet)?;
-    let clusters: Vec<&Cluster> = fleet.clusters().collect();
+    let clusters: Vec<&FleetCluster> = fleet.clusters().collect();
     let facts = side_by_side(&clusters, |_, cluster| Facts::read(cx, fleet, &record, cluster));
     let mut chosen = today.chosen.clone();
     let mut later = facts.as_slice();
@@ -119,7 +119,10 @@ fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
     let has_work = |facts: &Facts| match &facts.last {
         // Failed clusters do not count. Within `may_fail`, one of them would keep the others at this version for ever.
         Some((goal, line)) if goal.version == *begun => {
-            matches!(line.state, ClusterState::Waiting | ClusterState::Running | ClusterState::Paused)
+            matches!(
+                line.state,
+                ClusterProgress::Waiting | ClusterProgress::Running | ClusterProgress::Paused
+            )
         }
         Some(_) | None => facts.is_older_than(begun),
     };
@@ -128,10 +131,10 @@ fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
 
 /// Starts the soak of a cluster that has its version without a run, for example after an upgrade by hand. Returns the line
 /// that remembers this time.
-fn begin_soak(fleet: &Fleet, cluster: &mut Cluster) -> Option<Line> {
+fn begin_soak(fleet: &Fleet, cluster: &mut FleetCluster) -> Option<Line> {
     let process = Process { exit: Some(Exit::Done.code()), ..Process::started(fleet, cluster) };
     let line = cluster.goal.as_mut()?.settled.as_mut()?;
-    if line.state != ClusterState::Done || line.done.is_some() {
+    if line.state != ClusterProgress::Done || line.done.is_some() {
         return None;
     }
     line.done = Some(process.at);
@@ -140,7 +143,7 @@ fn begin_soak(fleet: &Fleet, cluster: &mut Cluster) -> Option<Line> {
 
 /// The properties that the clusters of a wave share.
 struct WaveGoal<'f> {
-    cx: &'f Context,
+    cx: &'f CommandContext,
     fleet: &'f Fleet,
     today: &'f Today,
     version: &'f Version,
@@ -150,7 +153,7 @@ struct WaveGoal<'f> {
 
 impl WaveGoal<'_> {
     /// Returns the goal of a cluster without an unfinished run.
-    fn goal(&self, cluster: &Cluster, facts: &Facts) -> Goal {
+    fn goal(&self, cluster: &FleetCluster, facts: &Facts) -> Goal {
         let mut set = self.fleet.set.clone();
         set.push(format!("target={}", self.version));
         let window = cluster.window.as_ref().filter(|_| self.today.takes_window);
@@ -159,22 +162,22 @@ impl WaveGoal<'_> {
     }
 
     /// Returns the state of a cluster, or `None` if it needs a run.
-    fn settled(&self, cluster: &Cluster, facts: &Facts) -> Option<ClusterLine> {
+    fn settled(&self, cluster: &FleetCluster, facts: &Facts) -> Option<ClusterLine> {
         let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
         let Seen { version, not_ready, .. } = match &facts.seen {
             Ok(seen) => seen,
-            Err(why) => return Some(line(ClusterState::Unreachable, why.clone())),
+            Err(why) => return Some(line(ClusterProgress::Unreachable, why.clone())),
         };
         let done = facts.done_with(self.version);
         if version < self.version {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
             let why = format!("it was on {}, but a node now runs {version}", self.version);
             let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
-            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterState::Failed, why) };
+            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterProgress::Failed, why) };
             return done.is_some().then_some(failed);
         }
         if self.is_canary && !not_ready.is_empty() {
-            return Some(line(ClusterState::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
+            return Some(line(ClusterProgress::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
         }
         let why = match self.today.patches.why_bad(version) {
             Some(why) => format!("{version} {why}"),
@@ -183,13 +186,13 @@ impl WaveGoal<'_> {
             }
             None => String::new(),
         };
-        Some(ClusterLine { done, ..line(ClusterState::Done, why) })
+        Some(ClusterLine { done, ..line(ClusterProgress::Done, why) })
     }
 }
 
 impl Facts {
-    fn read(cx: &Context, fleet: &Fleet, record: &Record, cluster: &Cluster) -> Facts {
-        let then = Cluster { goal: record.last_goal(cluster), ..cluster.clone() };
+    fn read(cx: &CommandContext, fleet: &Fleet, record: &Record, cluster: &FleetCluster) -> Facts {
+        let then = FleetCluster { goal: record.last_goal(cluster), ..cluster.clone() };
         let has_run = then.goal.is_some() && key::journal(cx, &fleet.key(&then)).is_some();
         let last = then.goal.clone().map(|goal| (goal, of_cluster(cx, fleet, record, &then, false)));
         let mut seen = look(cx, fleet, cluster).map_err(|error| error.message);
@@ -197,7 +200,7 @@ impl Facts {
         if cluster.access.sim.is_some()
             && let Ok(seen) = &mut seen
             && let Some((goal, line)) = &last
-            && line.state == ClusterState::Done
+            && line.state == ClusterProgress::Done
         {
             seen.version = goal.version.clone().max(seen.version.clone());
             seen.mixed = None;
@@ -215,15 +218,22 @@ impl Facts {
     }
 
     /// Returns the goal of a run that is not done. It keeps its version and its parameters, whatever the file says now.
-    fn unfinished(&self, cx: &Context, fleet: &Fleet, cluster: &Cluster, today: &Today) -> Option<Goal> {
-        let is_over = |line: &ClusterLine| matches!(line.state, ClusterState::Done | ClusterState::Waiting);
+    fn unfinished(
+        &self,
+        cx: &CommandContext,
+        fleet: &Fleet,
+        cluster: &FleetCluster,
+        today: &Today,
+    ) -> Option<Goal> {
+        let is_over =
+            |line: &ClusterLine| matches!(line.state, ClusterProgress::Done | ClusterProgress::Waiting);
         let (goal, line) = self.last.clone().filter(|(_, line)| self.has_run && !is_over(line))?;
         let Some(why) = today.patches.why_bad(&goal.version) else { return Some(goal) };
         // The person who has marked the release as bad has seen this failure.
         if line.needs_new_run {
             return None;
         }
-        let key = fleet.key(&Cluster { goal: Some(goal.clone()), ..cluster.clone() });
+        let key = fleet.key(&FleetCluster { goal: Some(goal.clone()), ..cluster.clone() });
         let next = vec![cx.global.complete(&format!("kup status {key}"))];
         let why = format!("{} {why}, so its run must be resumed or aborted manually", goal.version);
         Some(Goal { settled: Some(ClusterLine { why, next, is_parked: false, ..line }), ..goal })
@@ -246,7 +256,7 @@ impl Facts {
 }
 
 /// Asks a cluster for its versions. This needs no ssh.
-fn look(cx: &Context, fleet: &Fleet, cluster: &Cluster) -> Result<Seen> {
+fn look(cx: &CommandContext, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
     // Without the password for sudo, which a command may have to fetch.
     let global = GlobalOptions { sudo_password: None, ..fleet.global(cluster, &cx.global) };
     let args = RunOptions { hosts: None, ..fleet.run_args(cluster) };

@@ -6,12 +6,12 @@ use std::path::Path;
 use serde_json::json;
 
 use super::cluster_command::ATTRIBUTES;
-use super::file::{Cluster, Fleet, Jobs, Wave};
+use super::file::{Fleet, FleetCluster, Jobs, Wave};
 use super::jobs;
 use crate::environment::Api;
 use crate::options::RunOptions;
 use crate::plan::request::RunRequest;
-use crate::{Context, Error, Notice, Result, shell_word};
+use crate::{CommandContext, Error, Notice, Result, shell_word};
 
 /// The folder of a pod with the command and the credentials of its cluster. `job.yaml` mounts it.
 const CLUSTER_DIR: &str = "/cluster";
@@ -24,7 +24,7 @@ const FILES: [&str; 5] = ["kubeconfig", "ssh_config", "id", "known_hosts", "host
 const RETRIES: i32 = 20;
 
 /// Returns the manifests. Jobs that exist stay as they are, so a wave that is open is also open in the manifests.
-pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
+pub fn manifests(cx: &CommandContext, fleet: &Fleet) -> Result<String> {
     let Some(jobs) = &fleet.jobs else {
         let message = format!("`{}` has no `jobs`, so the fleet runs on this machine", fleet.file.display());
         return Err(Error::usage(message)
@@ -49,7 +49,7 @@ pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
 }
 
 /// Reports what the pods of real clusters would lack.
-fn report_missing(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
+fn report_missing(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let real = fleet.clusters().filter(|cluster| cluster.access.sim.is_none());
     let real: Vec<&str> = real.map(|cluster| cluster.name.as_str()).collect();
     if real.is_empty() {
@@ -90,7 +90,7 @@ fn shared(fleet: &Fleet, jobs: &Jobs) -> String {
 }
 
 /// Returns the shell script that runs kup for a cluster.
-fn script(fleet: &Fleet, jobs: &Jobs, cluster: &Cluster) -> Vec<String> {
+fn script(fleet: &Fleet, jobs: &Jobs, cluster: &FleetCluster) -> Vec<String> {
     let hosts = cluster.access.hosts.as_ref().map(|_| Path::new(CLUSTER_DIR).join("hosts.toml"));
     let args = RunOptions { hosts, ..fleet.args_of(cluster, Path::new("")) };
     // The pod can start long after these manifests were made, so it checks the date.

@@ -9,19 +9,19 @@ use runtime::real::ConnectError;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
-use super::file::{Cluster, Fleet};
+use super::file::{Fleet, FleetCluster};
 use super::jobs::apply_command;
-use super::progress::{ClusterState, command};
+use super::progress::{ClusterProgress, command};
 use super::record::Record;
 use super::side_by_side;
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::request::RunRequest;
-use crate::plan::verdict::Reason;
+use crate::plan::verdict::VerdictReason;
 use crate::record::cluster_summary::ClusterSummary;
 use crate::rehearsal::of_refusal;
 use crate::review::review;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// The verdict about a run that cannot start.
 const NOT_READY: &str = "not_ready";
@@ -75,7 +75,7 @@ impl PlanLine {
 
 /// The data that all plans share.
 struct Planner<'f> {
-    cx: &'f Context,
+    cx: &'f CommandContext,
     fleet: &'f Fleet,
     /// The playbook for each list of extensions that a cluster adds.
     requests: IndexMap<&'f [PathBuf], RunRequest>,
@@ -84,7 +84,7 @@ struct Planner<'f> {
 }
 
 /// Plans all clusters. Returns their rows in the order of the fleet.
-pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
+pub fn plan(cx: &CommandContext, fleet: &Fleet) -> Result<Vec<PlanLine>> {
     let mut requests = IndexMap::new();
     for cluster in fleet.clusters() {
         if !requests.contains_key(cluster.with.as_slice()) {
@@ -97,7 +97,7 @@ pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
     }
     let runtime = Runtime::new().map_err(|error| Error::cannot("start threads", &error))?;
     let planner = Planner { cx, fleet, requests, runtime };
-    let clusters: Vec<&Cluster> = fleet.clusters().collect();
+    let clusters: Vec<&FleetCluster> = fleet.clusters().collect();
     let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
     // Do not wait for connections that are still closing.
     planner.runtime.shutdown_background();
@@ -105,7 +105,7 @@ pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
 }
 
 /// Returns the command to propose after [`plan`] has returned these rows.
-pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Result<String> {
+pub fn command_after_plan(cx: &CommandContext, fleet: &Fleet, rows: &[PlanLine]) -> Result<String> {
     let blocked = fleet.clusters().zip(rows).find(|(_, row)| row.is_blocked());
     Ok(match (blocked, &fleet.jobs) {
         (Some((cluster, _)), _) if cluster.settled().is_some() => command(cx, fleet, "status"),
@@ -122,7 +122,7 @@ pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Res
 
 impl Planner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
-    fn row(&self, cluster: &Cluster) -> PlanLine {
+    fn row(&self, cluster: &FleetCluster) -> PlanLine {
         let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
             let verdict = NOT_READY.to_string();
             let reasons = vec![error.message];
@@ -134,7 +134,7 @@ impl Planner<'_> {
         PlanLine { wave: cluster.wave.clone(), cluster: cluster.name.clone(), ..row }
     }
 
-    fn plan(&self, cluster: &Cluster) -> Result<PlanLine> {
+    fn plan(&self, cluster: &FleetCluster) -> Result<PlanLine> {
         let cx = self.cx.with_options(self.fleet.global(cluster, &self.cx.global));
         let request =
             self.requests[cluster.with.as_slice()].for_cluster(&cx, self.fleet.run_args(cluster))?;
@@ -172,14 +172,14 @@ impl Planner<'_> {
     }
 }
 
-fn lines(reasons: &[Reason]) -> Vec<String> {
+fn lines(reasons: &[VerdictReason]) -> Vec<String> {
     reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect()
 }
 
 /// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
-fn settled(cluster: &Cluster) -> Option<PlanLine> {
-    let found = cluster.settled().filter(|found| found.state != ClusterState::Unreachable)?;
-    let verdict = match (found.state == ClusterState::Done, found.why.is_empty()) {
+fn settled(cluster: &FleetCluster) -> Option<PlanLine> {
+    let found = cluster.settled().filter(|found| found.state != ClusterProgress::Unreachable)?;
+    let verdict = match (found.state == ClusterProgress::Done, found.why.is_empty()) {
         (true, true) => "ready",
         (true, false) => "ready_with_warnings",
         (false, _) => NOT_READY,
@@ -191,7 +191,7 @@ fn settled(cluster: &Cluster) -> Option<PlanLine> {
 }
 
 /// Converts an error of a connection. If the kubeconfig has no context for a cluster, says what to write into the file.
-fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
+fn with_context(cluster: &FleetCluster, error: ConnectError) -> Error {
     let plain = Error::of(Exit::Environment, error.hinted());
     let ConnectError::NoContext { known, .. } = error else { return plain };
     if known.is_empty() {

@@ -13,11 +13,11 @@ use jiff::civil::Date;
 use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
-use super::file::{Access, Cluster, Fleet, Wave};
+use super::file::{ClusterAccess, Fleet, FleetCluster, Wave};
 use super::goals::Goal;
 use crate::identity::whoami;
 use crate::record::key;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 const FILE: &str = "fleet.jsonl";
 
@@ -52,7 +52,7 @@ pub(super) struct Process {
     pub(super) at: Timestamp,
     /// The playbook, its parameters, and the shape of a simulated cluster.
     pub(super) request: String,
-    pub(super) access: Access,
+    pub(super) access: ClusterAccess,
     /// The exit code. `None` until the process ends.
     pub(super) exit: Option<u8>,
     /// The first error that the process has printed.
@@ -67,7 +67,7 @@ pub(super) struct Process {
 
 impl Process {
     /// Describes the process of a cluster that starts now.
-    pub(super) fn started(fleet: &Fleet, cluster: &Cluster) -> Process {
+    pub(super) fn started(fleet: &Fleet, cluster: &FleetCluster) -> Process {
         // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
         let at = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
         let request = fleet.request_of(cluster);
@@ -101,7 +101,7 @@ pub(super) struct Record {
 impl Record {
     /// Reads the record of a fleet. It is empty if the fleet has not started. Fails if the file of the fleet now describes
     /// another upgrade.
-    pub(super) fn read(cx: &Context, fleet: &Fleet) -> Result<Record> {
+    pub(super) fn read(cx: &CommandContext, fleet: &Fleet) -> Result<Record> {
         let folder = cx.store()?.root().join("fleets").join(&fleet.name);
         let mut record = Record { folder, ..Record::default() };
         let path = record.folder.join(FILE);
@@ -133,14 +133,14 @@ impl Record {
     }
 
     /// Fails if the run of a cluster has begun with another playbook or other parameters.
-    fn must_have_same_requests(&mut self, cx: &Context, fleet: &Fleet) -> Result<()> {
+    fn must_have_same_requests(&mut self, cx: &CommandContext, fleet: &Fleet) -> Result<()> {
         for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
             // With a `target`, the file changes all the time, and each run keeps its own parameters.
             let has_changed =
                 |last: &&Process| last.goal.is_none() && (last.request != now || fleet.target.is_some());
             let Some(last) = self.processes.get(&cluster.name).filter(has_changed) else { continue };
-            let key = fleet.key(&Cluster { goal: None, ..cluster.clone() });
+            let key = fleet.key(&FleetCluster { goal: None, ..cluster.clone() });
             let is_replaced = fleet.target.is_some() && last.exit == Some(Exit::Done.code());
             if !is_replaced && key::open(cx, &key).is_ok_and(|run| run.is_some()) {
                 let name = &cluster.name;
@@ -205,19 +205,19 @@ impl Record {
     }
 
     /// Returns the last process of a cluster, unless it was for another version.
-    pub(super) fn process(&self, cluster: &Cluster) -> Option<&Process> {
+    pub(super) fn process(&self, cluster: &FleetCluster) -> Option<&Process> {
         let version = cluster.goal.as_ref().map(|goal| &goal.version);
         self.processes.get(&cluster.name).filter(|last| last.goal.as_ref().map(|(own, _)| own) == version)
     }
 
     /// Returns the goal of the last process of a cluster.
-    pub(super) fn last_goal(&self, cluster: &Cluster) -> Option<Goal> {
+    pub(super) fn last_goal(&self, cluster: &FleetCluster) -> Option<Goal> {
         let (version, set) = self.processes.get(&cluster.name)?.goal.clone()?;
         Some(Goal { version, set, settled: None })
     }
 
     /// Returns when a cluster was done. If kup now reaches it in another way, this may be another cluster.
-    pub(super) fn done(&self, cluster: &Cluster) -> Option<Timestamp> {
+    pub(super) fn done(&self, cluster: &FleetCluster) -> Option<Timestamp> {
         let done = Some(Exit::Done.code());
         let last = self.process(cluster).filter(|last| last.exit == done && last.access == cluster.access);
         last.map(|last| last.at)
@@ -234,7 +234,7 @@ impl Record {
     }
 
     /// Returns the file with the output of the kup processes of a cluster.
-    pub(super) fn log(&self, cluster: &Cluster) -> PathBuf {
+    pub(super) fn log(&self, cluster: &FleetCluster) -> PathBuf {
         self.folder.join(format!("{}.log", cluster.name))
     }
 }

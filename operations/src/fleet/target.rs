@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dsl::value::{Minor, Version};
 use dsl::window::Window;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use jiff::Timestamp;
 use serde::Deserialize;
 use stdlib::release::patches::Patches;
@@ -13,12 +13,12 @@ use stdlib::release::patches::Patches;
 use super::file::Fleet;
 use super::record::{Line, Record};
 use crate::plan::params::today;
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 /// The version that all clusters should have, and the rules for choosing it.
 #[derive(Debug)]
-pub struct Target {
-    pub(super) wanted: Release,
+pub struct FleetTarget {
+    pub(super) wanted: WantedVersion,
     /// How old a patch must be.
     pub(super) age: Duration,
     /// The releases that the file marks as bad.
@@ -35,7 +35,7 @@ pub struct Target {
 )]
 pub(super) enum Open {
     All(bool),
-    UpTo(Release),
+    UpTo(WantedVersion),
 }
 
 impl Open {
@@ -43,8 +43,10 @@ impl Open {
     pub(super) fn allows(&self, version: Option<&Version>) -> bool {
         match self {
             Open::All(is_open) => *is_open,
-            Open::UpTo(Release::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
-            Open::UpTo(Release::Patch(newest)) => version.is_some_and(|version| version <= newest),
+            Open::UpTo(WantedVersion::Minor(newest)) => {
+                version.is_some_and(|version| version.minor() <= *newest)
+            }
+            Open::UpTo(WantedVersion::Patch(newest)) => version.is_some_and(|version| version <= newest),
         }
     }
 }
@@ -90,9 +92,9 @@ pub(super) struct Today {
     pub(super) news: Option<Line>,
 }
 
-impl Target {
+impl FleetTarget {
     /// Chooses the version. Reports if a newer one may exist.
-    pub(super) fn today(&self, cx: &Context, fleet: &Fleet) -> Result<Today> {
+    pub(super) fn today(&self, cx: &CommandContext, fleet: &Fleet) -> Result<Today> {
         // This also selects the tables. Mistakes in the playbook are reported with the plan.
         let program = fleet.compile()?.program;
         let takes_window =
@@ -112,13 +114,13 @@ impl Target {
         Ok(Today { chosen, patches, takes_window, news })
     }
 
-    fn choose(&self, cx: &Context, patches: &Patches) -> Result<Chosen, String> {
+    fn choose(&self, cx: &CommandContext, patches: &Patches) -> Result<Chosen, String> {
         match &self.wanted {
-            Release::Patch(version) => match patches.why_bad(version) {
+            WantedVersion::Patch(version) => match patches.why_bad(version) {
                 Some(why) => Err(format!("{version} {why}")),
                 None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
             },
-            Release::Minor(minor) => {
+            WantedVersion::Minor(minor) => {
                 let choice = patches.newest_good(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|why| cx.report(Notice::PatchMayBeOld { why }));
                 let reason = format!("{} is {}", choice.version, choice.reason);
@@ -128,9 +130,9 @@ impl Target {
     }
 
     /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
-    fn learn(&self, cx: &Context, patches: &mut Patches) -> Option<Line> {
+    fn learn(&self, cx: &CommandContext, patches: &mut Patches) -> Option<Line> {
         let address = self.releases.as_ref()?;
-        let Release::Minor(minor) = &self.wanted else { return None };
+        let WantedVersion::Minor(minor) = &self.wanted else { return None };
         let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
         // The warning does not quote the address, which can contain a password.
         let warn = |why: &String| cx.report(Notice::ReleasesUnreadable { file: &file, why });

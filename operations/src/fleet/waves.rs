@@ -11,9 +11,9 @@ use runtime::action::LONG_WAIT;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::file::{Cluster, Fleet, Wave};
+use super::file::{Fleet, FleetCluster, Wave};
 use super::goals;
-use super::progress::{ClusterLine, ClusterState, command, of_cluster};
+use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
 use super::record::{Line, Process, Record};
 use crate::error::reason;
 use crate::files::paths::absolute;
@@ -21,7 +21,7 @@ use crate::fleet::cluster_command::ClusterCommand;
 use crate::identity::whoami;
 use crate::record::key;
 use crate::signals::Signals;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ pub enum WaveEvent<'a> {
 /// Runs all waves, or continues them. Returns when the fleet is done, or when it has to wait. The clusters `again` begin
 /// another run, because their last one was rolled back or has failed for good.
 pub fn run(
-    cx: &Context,
+    cx: &CommandContext,
     fleet: &mut Fleet,
     again: &[String],
     caller: Caller,
@@ -96,7 +96,7 @@ pub fn run(
 }
 
 /// Lets clusters begin another run.
-fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
+fn release(cx: &CommandContext, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
     let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
     for cluster in &clusters {
         let found = of_cluster(cx, fleet, record, cluster, true);
@@ -121,7 +121,7 @@ fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -
 
 /// A fleet while it runs.
 struct Waves<'f> {
-    cx: &'f Context,
+    cx: &'f CommandContext,
     report: &'f dyn Fn(WaveEvent<'_>),
     fleet: &'f Fleet,
     /// The path of this program. It is read only once, because a new version can replace the file while the fleet runs.
@@ -142,23 +142,23 @@ impl Waves<'_> {
         for (i, wave) in fleet.waves.iter().enumerate() {
             let states = self.wave(wave).await?;
             let has = |state| number_of(&states, state) > 0;
-            if self.is_stopping || has(ClusterState::Paused) {
+            if self.is_stopping || has(ClusterProgress::Paused) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterState::Failed) {
+            if has(ClusterProgress::Failed) {
                 exit = Exit::Failed;
             }
-            if number_of(&states, ClusterState::Failed) > wave.may_fail {
+            if number_of(&states, ClusterProgress::Failed) > wave.may_fail {
                 return Ok(if self.record.is_open(wave) { exit } else { Exit::Paused });
             }
             // These clusters wait for a gate or for their windows.
-            if has(ClusterState::Waiting) || has(ClusterState::Running) {
+            if has(ClusterProgress::Waiting) || has(ClusterProgress::Running) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterState::Unreachable) && exit == Exit::Done {
+            if has(ClusterProgress::Unreachable) && exit == Exit::Done {
                 exit = Exit::Environment;
             }
-            if has(ClusterState::Unreachable) && !has(ClusterState::Done) {
+            if has(ClusterProgress::Unreachable) && !has(ClusterProgress::Done) {
                 return Ok(exit);
             }
             if i + 1 < fleet.waves.len() && !self.soak(wave).await {
@@ -169,7 +169,7 @@ impl Waves<'_> {
     }
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
-    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>> {
+    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterProgress>> {
         let (mut states, can_run): (Vec<_>, Vec<_>) =
             wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
         let mut waiting: Vec<_> =
@@ -177,9 +177,9 @@ impl Waves<'_> {
         // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait for a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
-            ClusterState::Running | ClusterState::Paused | ClusterState::Done => 0,
-            ClusterState::Failed => 1,
-            ClusterState::Waiting | ClusterState::Unreachable => 2,
+            ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => 0,
+            ClusterProgress::Failed => 1,
+            ClusterProgress::Waiting | ClusterProgress::Unreachable => 2,
         });
         let mut waiting = VecDeque::from(waiting);
         let mut running = JoinSet::new();
@@ -191,8 +191,8 @@ impl Waves<'_> {
                 && let Some(i) = waiting.remove(first)
             {
                 // A failure counts until the cluster is done.
-                if states[i] != ClusterState::Failed {
-                    states[i] = ClusterState::Running;
+                if states[i] != ClusterProgress::Failed {
+                    states[i] = ClusterProgress::Running;
                 }
                 let command = self.start(&wave.clusters[i])?;
                 running.spawn(async move { (i, command.run().await) });
@@ -207,7 +207,8 @@ impl Waves<'_> {
             };
             let Some(ended) = ended else {
                 // A person may have continued a paused run while others were running.
-                let paused = (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterState::Paused);
+                let paused =
+                    (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterProgress::Paused);
                 let again: Vec<usize> =
                     paused.filter(|i| self.has_continued(wave, &wave.clusters[*i])).collect();
                 if self.is_stopping || again.is_empty() {
@@ -226,10 +227,10 @@ impl Waves<'_> {
     }
 
     /// Returns whether a person has continued the paused run of a cluster, so that the fleet can follow it.
-    fn has_continued(&self, wave: &Wave, cluster: &Cluster) -> bool {
+    fn has_continued(&self, wave: &Wave, cluster: &FleetCluster) -> bool {
         let can_follow =
             self.caller == Caller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
-        can_follow && matches!(self.progress(cluster).state, ClusterState::Running | ClusterState::Done)
+        can_follow && matches!(self.progress(cluster).state, ClusterProgress::Running | ClusterProgress::Done)
     }
 
     /// Reports that some clusters of a wave are due. From now on, an older file cannot close its gate.
@@ -246,16 +247,16 @@ impl Waves<'_> {
 
     /// Returns whether the window of a cluster lets its process start now. A run that was interrupted in the middle of a node
     /// continues at any time.
-    fn is_in_window(&self, cluster: &Cluster) -> bool {
-        let is_interrupted = |found: ClusterLine| found.state == ClusterState::Paused && !found.is_parked;
+    fn is_in_window(&self, cluster: &FleetCluster) -> bool {
+        let is_interrupted = |found: ClusterLine| found.state == ClusterProgress::Paused && !found.is_parked;
         cluster.window_opens().is_none() || is_interrupted(self.progress(cluster))
     }
 
     /// Returns the state of a cluster before its wave runs, and whether it gets a process.
-    fn first_state(&self, cluster: &Cluster) -> (ClusterState, bool) {
+    fn first_state(&self, cluster: &FleetCluster) -> (ClusterProgress, bool) {
         if self.caller == Caller::Person && cluster.goal.is_none() {
             let state = self.last_state(cluster);
-            return (state, state != ClusterState::Done);
+            return (state, state != ClusterProgress::Done);
         }
         // No process of this fleet works on the cluster yet.
         let ClusterLine { state, is_held, .. } =
@@ -263,15 +264,15 @@ impl Waves<'_> {
         let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == Caller::Schedule);
         match state {
             // It is in the middle of its upgrade, and counts for `at_once`.
-            ClusterState::Running if is_left_alone => (ClusterState::Paused, false),
-            state => (state, !is_left_alone && state != ClusterState::Done),
+            ClusterProgress::Running if is_left_alone => (ClusterProgress::Paused, false),
+            state => (state, !is_left_alone && state != ClusterProgress::Done),
         }
     }
 
     /// Records and reports that a cluster starts. Returns its command.
-    fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand> {
+    fn start(&mut self, cluster: &FleetCluster) -> Result<ClusterCommand> {
         self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
-        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterState::Running)));
+        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterProgress::Running)));
         self.has_started = true;
         Ok(ClusterCommand {
             cluster: cluster.name.clone(),
@@ -287,7 +288,7 @@ impl Waves<'_> {
     }
 
     /// Records and reports how the process of a cluster has ended. Returns the state of the cluster.
-    fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState> {
+    fn ended(&mut self, cluster: &FleetCluster, exit: u8, why: String) -> Result<ClusterProgress> {
         // The run may have been done long before, while no process worked on the fleet.
         let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
         let ClusterLine { done, except, .. } = self.progress(cluster);
@@ -300,28 +301,28 @@ impl Waves<'_> {
         (self.report)(WaveEvent::Cluster(&found));
         Ok(match found.state {
             // A person continues the run at the moment, or kup was stopped before it began the run.
-            ClusterState::Running | ClusterState::Waiting => ClusterState::Paused,
-            state @ (ClusterState::Paused
-            | ClusterState::Done
-            | ClusterState::Failed
-            | ClusterState::Unreachable) => state,
+            ClusterProgress::Running | ClusterProgress::Waiting => ClusterProgress::Paused,
+            state @ (ClusterProgress::Paused
+            | ClusterProgress::Done
+            | ClusterProgress::Failed
+            | ClusterProgress::Unreachable) => state,
         })
     }
 
     /// Returns how far a cluster was when its last process ended.
-    fn last_state(&self, cluster: &Cluster) -> ClusterState {
-        let Some(last) = self.record.process(cluster) else { return ClusterState::Waiting };
-        match (ClusterState::of_exit(last.exit), self.record.done(cluster)) {
+    fn last_state(&self, cluster: &FleetCluster) -> ClusterProgress {
+        let Some(last) = self.record.process(cluster) else { return ClusterProgress::Waiting };
+        match (ClusterProgress::of_exit(last.exit), self.record.done(cluster)) {
             // A person may have rolled it back.
-            (ClusterState::Done, Some(_)) => self.progress(cluster).state,
+            (ClusterProgress::Done, Some(_)) => self.progress(cluster).state,
             // kup now reaches the cluster in another way, so it has to look again.
-            (ClusterState::Done, None) => ClusterState::Running,
+            (ClusterProgress::Done, None) => ClusterProgress::Running,
             (state, _) => state,
         }
     }
 
     /// Reads how far a cluster is.
-    fn progress(&self, cluster: &Cluster) -> ClusterLine {
+    fn progress(&self, cluster: &FleetCluster) -> ClusterLine {
         of_cluster(self.cx, self.fleet, &self.record, cluster, true)
     }
 
@@ -359,20 +360,20 @@ impl Waves<'_> {
 }
 
 /// Returns whether the process of a cluster can start while others run.
-fn can_start(wave: &Wave, states: &[ClusterState], running: usize, cluster: usize) -> bool {
+fn can_start(wave: &Wave, states: &[ClusterProgress], running: usize, cluster: usize) -> bool {
     // A paused cluster is in the middle of its upgrade, so it still counts.
-    let in_the_middle = running + number_of(states, ClusterState::Paused);
+    let in_the_middle = running + number_of(states, ClusterProgress::Paused);
     match states[cluster] {
-        ClusterState::Waiting => {
-            in_the_middle < wave.at_once && number_of(states, ClusterState::Failed) <= wave.may_fail
+        ClusterProgress::Waiting => {
+            in_the_middle < wave.at_once && number_of(states, ClusterProgress::Failed) <= wave.may_fail
         }
         // Most failed clusters were not ready, so this attempt begins their upgrade.
-        ClusterState::Failed => in_the_middle < wave.at_once,
-        ClusterState::Running | ClusterState::Paused | ClusterState::Done => running < wave.at_once,
-        ClusterState::Unreachable => false,
+        ClusterProgress::Failed => in_the_middle < wave.at_once,
+        ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => running < wave.at_once,
+        ClusterProgress::Unreachable => false,
     }
 }
 
-fn number_of(states: &[ClusterState], wanted: ClusterState) -> usize {
+fn number_of(states: &[ClusterProgress], wanted: ClusterProgress) -> usize {
     states.iter().filter(|state| **state == wanted).count()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use dsl::program::{Effect, Kind, Task};
+use dsl::program::{Effect, Task, VerbKind};
 use stdlib::PRELUDE;
 
 use crate::library::{Modules, modules};
@@ -54,7 +54,7 @@ static ROOT_VERBS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
 
 /// The access that a user needs to run a playbook.
 #[derive(Clone, Debug, Default)]
-pub struct Access {
+pub struct RequiredAccess {
     /// Rights in the Kubernetes API.
     pub api: BTreeSet<Right>,
     /// Programs that run as root on the nodes.
@@ -119,8 +119,8 @@ impl fmt::Display for Right {
 }
 
 /// Returns the access that the verbs of a playbook need, including what every run needs.
-pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
-    let mut all = Access::default();
+pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> RequiredAccess {
+    let mut all = RequiredAccess::default();
     all.api.extend(RIGHTS_OF_EVERY_RUN.into_iter().flat_map(Right::read));
     all.root.insert(SHELL.to_string());
     for Task { name, header, .. } in verbs.into_iter().filter_map(task) {
@@ -136,7 +136,7 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
             all.api.extend(Right::read(RIGHT_OF_THE_LAWS));
         }
         let changes_cluster = header.effect == Effect::ChangesCluster
-            && (header.kind == Kind::Object || !header.ensures.is_empty());
+            && (header.kind == VerbKind::Object || !header.ensures.is_empty());
         if changes_node || changes_cluster {
             all.api.extend(RIGHTS_OF_CHECKPOINTS.into_iter().flat_map(Right::read));
         }

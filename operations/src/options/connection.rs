@@ -17,7 +17,7 @@ pub(crate) const ACCEPT: &str = "accept";
 
 /// How kup reaches a cluster. Each field has the name of its option.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct Connection {
+pub struct ConnectionSettings {
     /// The kubeconfig.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context.
@@ -33,11 +33,11 @@ pub struct Connection {
     pub with: Vec<PathBuf>,
 }
 
-impl Connection {
+impl ConnectionSettings {
     /// Resolves the paths against the directory of the file that contains them.
-    pub(crate) fn resolved(self, folder: &Path) -> Connection {
+    pub(crate) fn resolved(self, folder: &Path) -> ConnectionSettings {
         let resolve = |path: Option<PathBuf>| path.map(|path| path_from(folder, &path));
-        Connection {
+        ConnectionSettings {
             kubeconfig: resolve(self.kubeconfig),
             ssh_config: resolve(self.ssh_config),
             hosts: resolve(self.hosts),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use dsl::program::TARGET;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 
 use super::{RunOptions, UpgradeForm};
 use crate::{Error, Result, one_line};
@@ -12,16 +12,16 @@ use crate::{Error, Result, one_line};
 #[derive(Clone, Debug)]
 pub enum Job {
     /// kup chooses the playbook for a version.
-    Upgrade(Upgrade),
+    Upgrade(UpgradeRequest),
     /// The options name the playbook.
     Playbook(RunOptions),
 }
 
 /// An upgrade whose playbook and patch are still open.
 #[derive(Clone, Debug)]
-pub struct Upgrade {
+pub struct UpgradeRequest {
     /// The version.
-    pub release: Release,
+    pub release: WantedVersion,
     /// The same as the user has written it.
     pub written: String,
     /// The options, without a playbook and a target.
@@ -30,10 +30,10 @@ pub struct Upgrade {
     pub own_options: Vec<String>,
 }
 
-impl Upgrade {
+impl UpgradeRequest {
     /// Reads the version. Fails if the options have another one.
-    pub fn new(written: &str, options: RunOptions, own_options: Vec<String>) -> Result<Upgrade> {
-        let release = Release::read(written).map_err(|_| {
+    pub fn new(written: &str, options: RunOptions, own_options: Vec<String>) -> Result<UpgradeRequest> {
+        let release = WantedVersion::read(written).map_err(|_| {
             let error = Error::usage(format!("`{written}` is not a version such as `v1.37` or `v1.37.4`"));
             match written.starts_with("std/") || written.ends_with(".kup") {
                 true => error.hint(format!("to run a playbook: `kup run {written}`")),
@@ -44,7 +44,7 @@ impl Upgrade {
             return Err(Error::usage(format!("the version `{}` already sets `target`", one_line(written)))
                 .hint(format!("remove `--set target={}`", one_line(other))));
         }
-        Ok(Upgrade {
+        Ok(UpgradeRequest {
             release,
             written: written.to_string(),
             options: RunOptions { file: None, ..options },

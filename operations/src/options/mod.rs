@@ -10,6 +10,6 @@ pub mod stored;
 mod upgrade_form;
 
 pub use self::global::GlobalOptions;
-pub use self::job::{Job, Upgrade};
+pub use self::job::{Job, UpgradeRequest};
 pub use self::run::{RunOptions, sets, split_setting};
 pub use self::upgrade_form::UpgradeForm;

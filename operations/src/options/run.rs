@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use dsl::aliases;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use engine::plan::Plan;
 use serde::{Deserialize, Serialize};
 
@@ -65,8 +65,9 @@ impl RunOptions {
     /// Corrects `--sim FILE.kup` and `--sim VERSION`: the command line has the playbook or the version as the shape of `--sim`.
     pub fn corrected(mut self) -> RunOptions {
         // A shape file such as `v1.36.8-prod.toml` also reads as a version.
-        let is_misplaced =
-            |shape: &str| shape.ends_with(".kup") || (Release::read(shape).is_ok() && !is_shape_file(shape));
+        let is_misplaced = |shape: &str| {
+            shape.ends_with(".kup") || (WantedVersion::read(shape).is_ok() && !is_shape_file(shape))
+        };
         if self.file.is_none() && self.sim.as_deref().is_some_and(is_misplaced) {
             self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
         }

@@ -53,7 +53,7 @@ pub fn compare(old: &Hashes, new: &Hashes) -> Vec<(String, Difference)> {
 
 /// Returns whether a path of a source is left out of the package. The files of git would act on the repository of the user,
 /// and a package has no packages of its own.
-pub(super) fn is_left_out(path: &str) -> bool {
+pub(super) fn is_excluded(path: &str) -> bool {
     path.split('/').any(|name| name.to_lowercase().starts_with(".git") || name == LOCK || is_from_macos(name))
 }
 

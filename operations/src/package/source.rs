@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 
 use runtime::address::Address;
 
-use super::{Package, Project, files};
+use super::{LockedPackage, Project, files};
 use crate::error::reason;
 use crate::files::atomic_write;
 use crate::files::paths::{normalized, relative};
 use crate::{Error, Exit, Result, one_line, shell_word};
 
 /// Reads `ADDRESS//FOLDER@REF`, where the folder and the ref are optional. The package has no files yet.
-pub fn parse(project: &Project, text: &str) -> Result<Package> {
+pub fn parse(project: &Project, text: &str) -> Result<LockedPackage> {
     let start = path_start(text);
     // In `host:path@ref`, the colon does not begin a password.
     if text.contains("://") && Address(&text[..start]).has_login() {
@@ -36,7 +36,7 @@ pub fn parse(project: &Project, text: &str) -> Result<Package> {
         address = &from_root;
     }
     let source = if folder.is_empty() { address.to_string() } else { format!("{address}//{folder}") };
-    Ok(Package { source, reference: reference.map(str::to_string), ..Package::default() })
+    Ok(LockedPackage { source, reference: reference.map(str::to_string), ..LockedPackage::default() })
 }
 
 /// Returns where the path of an address starts. The `@` of a user is before it. For a local path, returns 0.
@@ -63,15 +63,15 @@ pub fn name(source: &str) -> String {
 }
 
 /// The place from which the files of a package come.
-pub enum Source {
+pub enum PackageSource {
     /// A plain folder.
     Folder(PathBuf),
     /// A Git repository.
-    Git(Repository),
+    Git(GitClone),
 }
 
 /// A temporary clone.
-pub struct Repository {
+pub struct GitClone {
     clone: PathBuf,
     /// The address and the folder, as in the lock file.
     source: String,
@@ -79,9 +79,9 @@ pub struct Repository {
     refs: Vec<String>,
 }
 
-impl Source {
+impl PackageSource {
     /// Opens the source of a package. A repository is cloned into the new folder `clone`.
-    pub(crate) fn open(project: &Project, package: &Package, clone: PathBuf) -> Result<Source> {
+    pub(crate) fn open(project: &Project, package: &LockedPackage, clone: PathBuf) -> Result<PackageSource> {
         let (address, folder) = split(&package.source);
         let is_local = path_start(address) == 0;
         let place = if is_local { project.root.join(address) } else { PathBuf::from(address) };
@@ -91,43 +91,43 @@ impl Source {
         }
         let is_repository = [".git", "HEAD"].iter().any(|name| place.join(name).exists());
         if is_local && !is_repository && package.reference.is_none() && package.commit.is_none() {
-            return Ok(Source::Folder(place.join(folder)));
+            return Ok(PackageSource::Folder(place.join(folder)));
         }
         let failed = |e: Error| Error { message: format!("cannot fetch `{address}`: {}", e.message), ..e };
         let mut command = Command::new("git");
         run(command.args(["clone", "--quiet", "--bare", "--template=", "--"]).arg(&place).arg(&clone))
             .map_err(|e| failed(e).hint("nothing was changed; `git clone` must work with this URL"))?;
-        let mut repository = Repository { clone, source: package.source.clone(), refs: Vec::new() };
+        let mut repository = GitClone { clone, source: package.source.clone(), refs: Vec::new() };
         let refs = repository.git(&["for-each-ref", "--sort=-creatordate", "--format=%(refname)"])?;
         repository.refs = String::from_utf8_lossy(&refs).lines().map(str::to_string).collect();
-        Ok(Source::Git(repository))
+        Ok(PackageSource::Git(repository))
     }
 
     /// Writes the files of a package into a new folder. Without a commit, finds the commit of its ref.
-    pub fn fetch(&self, mut package: Package, into: &Path) -> Result<Package> {
+    pub fn fetch(&self, mut package: LockedPackage, into: &Path) -> Result<LockedPackage> {
         match self {
-            Source::Folder(folder) => {
+            PackageSource::Folder(folder) => {
                 let mut found = files::hashes(folder)?;
-                found.retain(|path, _| !files::is_left_out(path));
+                found.retain(|path, _| !files::is_excluded(path));
                 if let Some((link, _)) = found.iter().find(|(_, hash)| *hash == files::NOT_A_FILE) {
                     return Err(files::not_a_file(link));
                 }
                 files::copy(&found, folder, into)
                     .map_err(|e| Error::of_file(Exit::Usage, "copy", folder, &e))?;
             }
-            Source::Git(repository) => {
+            PackageSource::Git(repository) => {
                 let wanted = package.commit.as_deref().or(package.reference.as_deref());
                 let commit = repository.commit(wanted.unwrap_or("HEAD"))?;
                 repository.write(&commit, into)?;
                 package.commit = Some(commit);
             }
         }
-        Ok(Package { files: files::hashes(into)?, accepted: Default::default(), ..package })
+        Ok(LockedPackage { files: files::hashes(into)?, accepted: Default::default(), ..package })
     }
 
     /// Returns the tag of the newest version that is spelled like a tag. Returns `None` if `reference` is not a tag.
     pub(crate) fn newest_tag<'s>(&'s self, reference: &'s str) -> Option<&'s str> {
-        let Source::Git(repository) = self else { return None };
+        let PackageSource::Git(repository) = self else { return None };
         let is_tag = reference.starts_with("tags/") || repository.tags().any(|tag| tag == reference);
         is_tag.then(|| newest(reference, repository.tags()))
     }
@@ -144,7 +144,7 @@ fn newest<'t>(own: &'t str, tags: impl Iterator<Item = &'t str>) -> &'t str {
     newer.max_by_key(|tag| parts(tag).1).unwrap_or(own)
 }
 
-impl Repository {
+impl GitClone {
     fn git(&self, args: &[&str]) -> Result<Vec<u8>> {
         run(Command::new("git").arg("--git-dir").arg(&self.clone).args(args))
     }
@@ -188,7 +188,7 @@ impl Repository {
                 return Err(Error::usage(format!("`{}` is not a valid path in a package", one_line(path))));
             }
             let mode = match about.split(' ').next() {
-                _ if files::is_left_out(path) => continue,
+                _ if files::is_excluded(path) => continue,
                 Some("100644") => 0o666,
                 Some("100755") => 0o777,
                 _ => return Err(files::not_a_file(path)),

@@ -1,12 +1,12 @@
 //! Decides what a change does to one package: adds it, updates it, accepts its changed files, or restores them.
 
-use crate::package::change::Change;
+use crate::package::change::ProjectChange;
 use crate::package::files::{self, Difference};
-use crate::package::{Package, Project};
+use crate::package::{LockedPackage, Project};
 use crate::{Error, Result, one_line, shell_word};
 
 /// Returns whether the project has this package. Fails if something else has its name.
-pub fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool> {
+pub fn is_added(project: &Project, name: &str, wanted: &LockedPackage, other_name: &str) -> Result<bool> {
     match project.packages.get(name) {
         Some(old) if old.source != wanted.source => {
             let message = format!("package `{name}` already exists, from `{}`", old.source);
@@ -29,13 +29,13 @@ pub fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &st
 
 /// Fetches the next version of a package. A tag that has moved counts only if the user has named it. Returns
 /// false if the package is up to date.
-pub fn fetch_next(change: &mut Change, name: &str, named: Option<String>) -> Result<bool> {
+pub fn fetch_next(change: &mut ProjectChange, name: &str, named: Option<String>) -> Result<bool> {
     let old = change.old.package(name)?.clone();
-    let wanted = Package { reference: named.clone().or(old.reference.clone()), ..old.clone() };
+    let wanted = LockedPackage { reference: named.clone().or(old.reference.clone()), ..old.clone() };
     let source = change.open(name, &wanted)?;
     let tag = old.reference.as_deref().filter(|_| named.is_none()).and_then(|tag| source.newest_tag(tag));
     let reference = tag.map(str::to_string).or(wanted.reference.clone());
-    let new = change.fetch(name, &source, Package { reference, commit: None, ..wanted })?;
+    let new = change.fetch(name, &source, LockedPackage { reference, commit: None, ..wanted })?;
     if new.reference != old.reference {
         return Ok(true);
     }
@@ -55,7 +55,7 @@ pub fn fetch_next(change: &mut Change, name: &str, named: Option<String>) -> Res
 }
 
 /// Takes the files of a package in `lib/` as they are now. Returns the paths of those that differ from the lock file.
-pub fn accept_files(change: &mut Change, name: &str) -> Result<Vec<(String, Difference)>> {
+pub fn accept_files(change: &mut ProjectChange, name: &str) -> Result<Vec<(String, Difference)>> {
     let mut package = change.old.package(name)?.clone();
     let now = files::hashes(&change.old.folder(name))?;
     let mut accepted = Vec::new();
@@ -67,12 +67,12 @@ pub fn accept_files(change: &mut Change, name: &str) -> Result<Vec<(String, Diff
         accepted.push((path, difference));
         package.accepted.insert(file);
     }
-    change.new.packages.insert(name.to_string(), Package { files: now, ..package });
+    change.new.packages.insert(name.to_string(), LockedPackage { files: now, ..package });
     Ok(accepted)
 }
 
 /// Fetches the locked commit of a package again. Returns false if `lib/` has exactly these files.
-pub fn fetch_locked(change: &mut Change, name: &str) -> Result<bool> {
+pub fn fetch_locked(change: &mut ProjectChange, name: &str) -> Result<bool> {
     let old = change.old.package(name)?.clone();
     if change.old.differences(name)?.is_empty() && old.accepted.is_empty() {
         return Ok(false);

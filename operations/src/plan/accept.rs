@@ -5,7 +5,7 @@ use std::path::Path;
 use engine::inventory::Inventory;
 use engine::problem::{Accepted, named};
 use serde::Deserialize;
-use stdlib::finding::{Kind, Place};
+use stdlib::finding::{FindingSubject, Kind};
 
 use crate::files::loader;
 use crate::identity::whoami;
@@ -129,11 +129,11 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
 
     // The kind of the finding decides whether it needs a place.
     match (known.place, places.as_slice()) {
-        (Place::Cluster | Place::Applications, []) => Ok(vec![kind.to_string()]),
-        (Place::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
+        (FindingSubject::Cluster | FindingSubject::Workloads, []) => Ok(vec![kind.to_string()]),
+        (FindingSubject::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
             .hint(format!("use `--accept {kind}`"))),
         (place, places) if places.is_empty() || places.contains(&"") => {
-            let place = if place == Place::Node { "NODE" } else { "NAME" };
+            let place = if place == FindingSubject::Node { "NODE" } else { "NAME" };
             Err(Error::usage(format!("`{wanted}` needs a node or object name"))
                 .hint(format!("use `--accept {kind}@{place}`, as shown in the plan")))
         }
@@ -159,7 +159,7 @@ pub fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Ac
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));
-        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == Place::Node);
+        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == FindingSubject::Node);
         if !is_of_node || inventory.nodes.contains_key(node) {
             add_new(&mut all, [Accepted { finding: finding.to_string(), ..one.clone() }]);
         } else if !one.finding.ends_with(IF_IT_EXISTS)

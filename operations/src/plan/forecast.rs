@@ -1,4 +1,4 @@
-//! The one forecast of a run: its duration, its impact on each application, and its dangers.
+//! The one forecast of a run: its duration, its impact on each workload, and its dangers.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use runtime::readonly::read_only;
-use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Replacement, Seen};
+use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, ReplacedNodes, Seen};
 
 use crate::plan::estimate::{Durations, Estimate, about};
 use crate::plan::planning::Planned;
@@ -100,7 +100,7 @@ impl Forecast {
 async fn drains_of(planned: &Planned) -> PlanForecast {
     let Planned { plan, session, view, .. } = planned;
     let inventory = &session.inventory;
-    let replacement = Replacement::of(plan, inventory);
+    let replacement = ReplacedNodes::of(plan, inventory);
     if replacement.is_none() && !plan.steps.iter().any(|step| step.changes() && step.drains()) {
         return PlanForecast::default();
     }

@@ -9,7 +9,7 @@ use indexmap::IndexSet;
 
 use crate::library::shipped;
 use crate::one_line;
-use crate::playbook::position::{Place, place};
+use crate::playbook::position::{SourcePosition, place};
 
 /// The number of lines that a plan lists. The others are only counted.
 const LISTED: usize = 5;
@@ -66,7 +66,7 @@ pub fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
 
     let unjudged = law::unjudged(plan);
     let line = |id: &StepId| {
-        let Place { file, line, .. } = place(sources, plan.step(*id).span);
+        let SourcePosition { file, line, .. } = place(sources, plan.step(*id).span);
         format!("{}:{line}", one_line(&file))
     };
     if !unjudged.is_empty() {

@@ -1,7 +1,6 @@
 //! Makes the plan for a cluster, with its estimate and the verdict of its checks.
 
 pub mod accept;
-pub(crate) mod applications;
 pub mod checks;
 pub mod default_cluster;
 pub mod diffs;
@@ -23,6 +22,7 @@ pub mod reasons;
 pub mod request;
 pub mod review;
 pub mod reviewed;
+pub mod rollback_options;
 mod shared_extensions;
 pub mod timetable;
 pub mod unpatched;
@@ -30,5 +30,5 @@ pub mod untrusted;
 pub mod unused_settings;
 pub mod values_connection;
 pub mod verdict;
-pub mod way_back;
 pub mod windows;
+pub(crate) mod workload_settings;

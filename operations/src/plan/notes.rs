@@ -2,7 +2,7 @@
 
 use engine::inventory::Inventory;
 use engine::law::Law;
-use engine::plan::{Note, Plan};
+use engine::plan::{Plan, PlanNote};
 use engine::problem::Accepted;
 use stdlib::preflight::of_plan::relaxed_tests;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
@@ -14,7 +14,7 @@ use super::review::PlanReview;
 use super::{laws, unpatched, windows};
 use crate::library::shipped;
 use crate::one_line;
-use crate::playbook::position::{Place, place};
+use crate::playbook::position::{SourcePosition, place};
 
 /// The subject of a note. Some formats show a kind in its own section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,20 +66,20 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     for (span, what) in &plan.notes {
         let set = set(*span);
         all.push(match what {
-            Note::OneAtATime => format!(
+            PlanNote::OneAtATime => format!(
                 "control plane nodes are among `{set}`, and the steps may interrupt them, so all nodes go one at a time; \
                  write a separate `each` for the workers, or `allow {} \"reason\"` if the steps are harmless",
                 Law::OneControlPlaneAtATime.name()
             ),
-            Note::OnlyCanaries => {
+            PlanNote::OnlyCanaries => {
                 format!("`canary` covers all of `{set}`, so no nodes remain after the canaries")
             }
-            Note::Ungrouped(nodes) => {
+            PlanNote::Ungrouped(nodes) => {
                 let nodes = one_line(&nodes.join(", "));
                 format!("`{set}` puts ungrouped nodes in a group with an empty name: {nodes}")
             }
-            Note::NoneInText => {
-                let Place { file, line, .. } = place(&request.sources, *span);
+            PlanNote::NoneInText => {
+                let SourcePosition { file, line, .. } = place(&request.sources, *span);
                 format!(
                     "`{set}` has no value, so the string at {}:{line} contains the word `none`; give it a value, or \
                      write `if {set} != none {{ ... }}` around the step",

@@ -2,13 +2,13 @@
 
 use engine::params::GivenValue;
 use engine::problem::{Advice, Failure, Remedy, accepting};
-use stdlib::drain_forecast::{Decision, LossKind, is_refusal};
+use stdlib::drain_forecast::{LossDecision, LossKind, is_refusal};
 
 use crate::options::RunOptions;
-use crate::plan::checks::losses;
+use crate::plan::checks::data_loss;
 use crate::plan::laws;
 use crate::plan::params::Given;
-use crate::plan::reasons::Entry;
+use crate::plan::reasons::ReasonEntry;
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -25,8 +25,8 @@ pub struct OpenOffer {
     pub findings: Vec<String>,
     /// The findings that the value settles.
     pub reasons: Vec<String>,
-    /// The applications that the decision is about. Those that stand out come first.
-    pub entries: Vec<Entry>,
+    /// The workloads that the decision is about. Those that stand out come first.
+    pub entries: Vec<ReasonEntry>,
     /// Whether the plan cannot run without the value.
     pub is_needed: bool,
 }
@@ -106,7 +106,7 @@ pub fn open(review: &PlanReview, given: &Given) -> Vec<OpenOffer> {
 /// Returns the offers that settle a failure, or `None` if a part of it has no offer.
 fn that_settle(review: &PlanReview, failure: &Failure) -> Option<Vec<OpenOffer>> {
     if is_refusal(&failure.hint) {
-        let refused = review.forecast.drains.losses.with(Decision::Refused);
+        let refused = review.forecast.drains.losses.with(LossDecision::Refused);
         let has_other_loss = refused.iter().any(|loss| loss.kind != LossKind::EmptyDirs);
         return if has_other_loss { None } else { Some(vec![of_emptydirs(review)?]) };
     }
@@ -118,7 +118,7 @@ fn that_settle(review: &PlanReview, failure: &Failure) -> Option<Vec<OpenOffer>>
 
 /// Returns the offer to delete the emptyDirs, if a drain refuses some.
 fn of_emptydirs(review: &PlanReview) -> Option<OpenOffer> {
-    let mut refused = review.forecast.drains.losses.with(Decision::Refused);
+    let mut refused = review.forecast.drains.losses.with(LossDecision::Refused);
     refused.retain(|loss| loss.kind == LossKind::EmptyDirs);
     if refused.is_empty() {
         return None;
@@ -134,7 +134,7 @@ fn of_emptydirs(review: &PlanReview) -> Option<OpenOffer> {
     if findings.iter().all(|finding| review.plan.acceptance(finding).is_some()) {
         return None;
     }
-    Some(OpenOffer { findings, entries: losses::entries(&refused), ..offer })
+    Some(OpenOffer { findings, entries: data_loss::entries(&refused), ..offer })
 }
 
 /// Returns the offers of all that does not block the run.

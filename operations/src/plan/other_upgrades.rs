@@ -14,7 +14,7 @@ use engine::problem::{Advice, Remedy};
 use crate::library::shipped;
 use crate::options::{RunOptions, split_setting};
 use crate::plan::review::PlanReview;
-use crate::plan::verdict::{Reason, Topic};
+use crate::plan::verdict::{Topic, VerdictReason};
 use crate::playbook::compile::has_param;
 use crate::wording::first_of;
 
@@ -146,7 +146,7 @@ fn around_newer_workers(review: &PlanReview, args: &RunOptions) -> Option<Vec<(S
 
 /// Warns if `--only` lets a kubelet reach v1.31 before all API servers. This works if each kubelet uses its local API server.
 /// <https://github.com/kubernetes/kubernetes/issues/127316>
-pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<Reason> {
+pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<VerdictReason> {
     const AFFECTED: Minor = Minor { major: 1, minor: 31 };
 
     let inventory = &review.session.inventory;
@@ -175,5 +175,5 @@ pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<R
     let mut together = args.clone();
     together.only.extend(old);
     let fix = format!("upgrade all control plane nodes in one run: `{}`", together.words("run"));
-    Some(Reason::new(Topic::Outage, "--only", text).with_fix(fix))
+    Some(VerdictReason::new(Topic::Outage, "--only", text).with_fix(fix))
 }

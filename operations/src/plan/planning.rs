@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Expr, ExprKind, Kind, Program, Role};
+use dsl::program::{ArgumentRole, Effect, Expr, ExprKind, Program, VerbKind};
 use dsl::value::Minor;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
 use engine::params::{self, GivenValue, Origin, ParamError};
-use engine::plan::effects::Effects;
+use engine::plan::effects::HostEffects;
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
 use engine::problem::{Accepted, Failure};
 use indexmap::IndexMap;
@@ -22,19 +22,19 @@ use runtime::readonly::read_only;
 use runtime::session::Session;
 use stdlib::api::View;
 use stdlib::args::{K3sArgs, VerbArgs};
-use stdlib::drain_forecast::Obstacle;
-use stdlib::hosts::Host;
+use stdlib::drain_forecast::DrainObstacle;
+use stdlib::hosts::HostEntry;
 use stdlib::inventory::{InventoryError, UnreachableNode};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::Result;
 use crate::environment::{secrets, sudo};
 use crate::library::access::needs_root;
-use crate::plan::checks::{bypassed_steps, gone, in_place, only, symptoms, urls};
+use crate::plan::checks::{bypassed_steps, expired_kubelet, in_place, node_replace, selected_nodes, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
-use crate::plan::reasons::Reason;
-use crate::plan::{accept, applications, intermediate_versions};
+use crate::plan::reasons::VerdictReason;
+use crate::plan::{accept, intermediate_versions, workload_settings};
 
 /// The request for a plan.
 pub struct PlanRequest<'a> {
@@ -45,7 +45,7 @@ pub struct PlanRequest<'a> {
     /// The values of the parameters.
     pub given: &'a IndexMap<String, GivenValue>,
     /// The content of the hosts file.
-    pub hosts: Option<&'a [Host]>,
+    pub hosts: Option<&'a [HostEntry]>,
     /// The nodes to leave out.
     pub without: &'a [String],
     /// The only nodes for which an `each` has lanes, or none for all.
@@ -69,7 +69,7 @@ pub struct Planned {
     /// The nodes that do not answer, although the plan can run without them.
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings about the nodes of `--only`.
-    pub(crate) selection_warnings: Vec<Reason>,
+    pub(crate) selection_warnings: Vec<VerdictReason>,
     /// The cluster as the probes have seen it, which the forecast reuses.
     pub(crate) view: View,
     /// The paths in the parameters, for the plan's hash.
@@ -78,7 +78,7 @@ pub struct Planned {
 
 /// The reason why there is no plan.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum PlanRefusal {
     /// The cluster cannot be read.
     Inventory(InventoryError),
     /// The nodes of `--accept` or `--only` do not fit the cluster or the playbook.
@@ -108,16 +108,16 @@ fn expand(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
     inventory: &Inventory,
-) -> Result<Plan, Refusal> {
-    let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
+) -> Result<Plan, PlanRefusal> {
+    let values = params::resolve(program, given, inventory).map_err(PlanRefusal::Params)?;
     let origins = params::origins(program, given);
-    let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    let mut plan = plan::build(program, inventory, &values).map_err(PlanRefusal::Playbook)?;
     stdlib::args::verify(&plan).map_err(|failure| {
         let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
             .to_string();
-        Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
+        PlanRefusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
     })?;
-    bypassed_steps::check(program, &plan).map_err(|error| Refusal::Params(vec![error]))?;
+    bypassed_steps::check(program, &plan).map_err(|error| PlanRefusal::Params(vec![error]))?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
         plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();
@@ -132,11 +132,11 @@ fn expand(
         given.insert("in_place".to_string(), GivenValue { origin, ..GivenValue::set("false") });
         return expand(program, &given, inventory);
     }
-    Err(Refusal::Playbook(unmatched))
+    Err(PlanRefusal::Playbook(unmatched))
 }
 
 /// Makes a plan. The ports need write access only for the run.
-pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, PlanRefusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
@@ -145,32 +145,34 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let (mut inventory, lost) =
         stdlib::inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
             .await
-            .map_err(Refusal::Inventory)?;
-    stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
+            .map_err(PlanRefusal::Inventory)?;
+    stdlib::inventory::limit(&mut inventory, only).map_err(PlanRefusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
-        .map_err(|e| Refusal::Usage { message: e.message, hint: e.hints.concat() })?;
+        .map_err(|e| PlanRefusal::Usage { message: e.message, hint: e.hints.concat() })?;
 
-    if let Some(error) = gone::unknown_node(&read_only(ports.clone()), program, given, &inventory).await {
-        return Err(Refusal::Params(vec![error]));
+    if let Some(error) =
+        node_replace::unknown_node(&read_only(ports.clone()), program, given, &inventory).await
+    {
+        return Err(PlanRefusal::Params(vec![error]));
     }
-    let given = &only::with_implied(program, given, &inventory);
+    let given = &selected_nodes::with_implied(program, given, &inventory);
     let mut plan = expand(program, given, &inventory)?;
-    let selection_warnings = only::check(program, &inventory, &plan, only)?;
+    let selection_warnings = selected_nodes::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
-    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
+    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != VerbKind::Release;
     let only_releases =
         program.releases() && !plan.ids().any(|id| is_other_change(plan.step(id)) && !plan.is_attached(id));
     let (lost, lost_but_needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
         lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
     stdlib::inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
-        .map_err(Refusal::Inventory)?;
+        .map_err(PlanRefusal::Inventory)?;
 
     if needs_sudo {
         let nodes = stdlib::sudo::nodes_for_root(&plan, &inventory, needs_root);
         let without_root = sudo::nodes_without_root(ports, nodes).await;
         if !without_root.is_empty() {
-            return Err(Refusal::Sudo(without_root));
+            return Err(PlanRefusal::Sudo(without_root));
         }
     }
     inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await?;
@@ -181,8 +183,8 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     // Add what a later process needs to continue the run.
     plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
-    applications::complete(&mut plan, program, &playbook_dir)
-        .map_err(|error| Refusal::Params(vec![error]))?;
+    workload_settings::complete(&mut plan, program, &playbook_dir)
+        .map_err(|error| PlanRefusal::Params(vec![error]))?;
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
 
     // Ask each step whether it has work, and judge the result.
@@ -195,7 +197,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         inventory: Arc::new(inventory),
     };
     let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
-    leave_out_budget_check(&mut plan, &mut probes);
+    exclude_budget_check(&mut plan, &mut probes);
     in_place::keep_runtimes(&mut plan, &probes);
     let mut failed = failed(&plan, &probes);
     let found = stdlib::preflight::of_plan::check(&plan, session.for_probes()).await;
@@ -203,7 +205,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let mut violations = law::violations(&plan, &session.inventory);
     failed.blockers.extend(in_place::blocker(&plan, &mut violations));
     failed.blockers.extend(urls::blocker(&plan));
-    symptoms::refer_to_cause(&mut failed.blockers, &session.inventory);
+    expired_kubelet::refer_to_cause(&mut failed.blockers, &session.inventory);
 
     let paths = program.params.iter().filter_map(|param| Some(given.get(&param.name)?.paths(&param.ty)));
     let paths = WrittenPaths::new(paths.flatten().collect());
@@ -225,7 +227,7 @@ fn needs_login(
     }
 
     let shown = Inventory { only: shown.select(only), ..shown.clone() };
-    let given = &only::with_implied(program, given, &shown);
+    let given = &selected_nodes::with_implied(program, given, &shown);
     let Ok(values) = params::resolve(program, given, &shown) else { return true };
     let Ok(plan) = plan::build(program, &shown, &values) else { return true };
     plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown, &crate::library::actions())
@@ -244,7 +246,7 @@ fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
 
 /// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,
 /// the result itself is wanted, or another tool evicts the pods.
-fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
+fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
     let mut drains = plan.steps.iter().filter(|step| step.drains()).peekable();
     let is_in_place = in_place::is_set(plan);
     if (drains.peek().is_none() && !is_in_place) || drains.any(|drain| drain.work.is_wanted()) {
@@ -252,7 +254,7 @@ fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeRes
     }
 
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == Kind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
+        if step.kind == VerbKind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
             step.work = Work::NotNeeded("no node is drained".to_string());
             probes.remove(&id);
         }
@@ -292,13 +294,14 @@ fn without_warning_lines(failure: &Failure) -> Failure {
 /// Returns whether a command of the user or a downgrade runs before a step. Either could fix the problem. An attached command has
 /// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    let installs = plan.step(id).arg(Role::Downgrade).is_some();
+    let installs = plan.step(id).arg(ArgumentRole::Downgrade).is_some();
     // Only a change to its pods helps a drain.
     let may_help = |step: &Step| {
-        plan.step(id).kind != Kind::Drain || Obstacle::Spec.may_be_removed_by(step, &Effects::of(step, None))
+        plan.step(id).kind != VerbKind::Drain
+            || DrainObstacle::Spec.may_be_removed_by(step, &HostEffects::of(step, None))
     };
     let may_repair = |step: &Step| {
-        ((step.kind == Kind::Command && may_help(step)) || (installs && step.may_downgrade()))
+        ((step.kind == VerbKind::Command && may_help(step)) || (installs && step.may_downgrade()))
             && step.work.is_wanted()
     };
     let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);

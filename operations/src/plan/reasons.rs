@@ -19,7 +19,7 @@ pub enum Topic {
     FailsNow,
     /// The changes do not fit into their window.
     Overrun,
-    /// An application stops although it has several replicas, or its pods do not start again.
+    /// A workload stops although it has several replicas, or its pods do not start again.
     Outage,
     /// The drains delete emptyDirs.
     DataLoss,
@@ -46,7 +46,7 @@ pub enum Topic {
 
 /// A reason for the verdict.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Reason {
+pub struct VerdictReason {
     /// Its kind, which is also its rank.
     pub topic: Topic,
     /// The step, the law or the message that it is about.
@@ -62,43 +62,44 @@ pub struct Reason {
     /// The findings that it reports. A warning that only repeats those of another source is dropped.
     #[serde(skip)]
     pub findings: Vec<Finding>,
-    /// The applications that share it. Those that stand out come first.
+    /// The workloads that share it. Those that stand out come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ReasonEntry>,
 }
 
-/// One of the applications that share a reason.
+/// One of the workloads that share a reason.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct ReasonEntry {
     /// The namespace and the name of the workload.
-    pub application: String,
+    #[serde(rename = "application")]
+    pub workload: String,
     /// What is special about it.
     pub text: String,
     /// Whether a person should look at it before the decision.
     pub stands_out: bool,
 }
 
-impl Reason {
+impl VerdictReason {
     /// Creates a reason without advice.
-    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> Reason {
-        Reason { topic, about: about.into(), text: text.into(), ..Reason::default() }
+    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> VerdictReason {
+        VerdictReason { topic, about: about.into(), text: text.into(), ..VerdictReason::default() }
     }
 
     /// Creates the reason that reports a finding.
-    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> Reason {
-        let reason = Reason::new(topic, about, finding.message()).with_fix(&finding.hint);
-        Reason { findings: vec![finding.clone()], ..reason }
+    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> VerdictReason {
+        let reason = VerdictReason::new(topic, about, finding.message()).with_fix(&finding.hint);
+        VerdictReason { findings: vec![finding.clone()], ..reason }
     }
 
     /// Adds what to do.
-    pub fn with_fix(self, fix: impl Into<Advice>) -> Reason {
-        Reason { fix: fix.into(), ..self }
+    pub fn with_fix(self, fix: impl Into<Advice>) -> VerdictReason {
+        VerdictReason { fix: fix.into(), ..self }
     }
 
-    /// Adds the applications that share the reason.
-    pub fn with_entries(self, mut entries: Vec<Entry>) -> Reason {
+    /// Adds the workloads that share the reason.
+    pub fn with_entries(self, mut entries: Vec<ReasonEntry>) -> VerdictReason {
         entries.sort_by_key(|entry| !entry.stands_out);
-        Reason { entries, ..self }
+        VerdictReason { entries, ..self }
     }
 
     /// Returns what it is about, its text, its first entries, and what to do.
@@ -124,7 +125,7 @@ impl Reason {
         let standing_out = self.entries.iter().filter(|entry| entry.stands_out).count();
         let shown = if standing_out == 0 { FEW_ENTRIES } else { standing_out }.min(most);
 
-        let mut lines: Vec<String> = self.entries.iter().take(shown).map(Entry::line).collect();
+        let mut lines: Vec<String> = self.entries.iter().take(shown).map(ReasonEntry::line).collect();
         if self.entries.len() > shown {
             lines.push(format!("and {} more", self.entries.len() - shown));
         }
@@ -132,16 +133,16 @@ impl Reason {
     }
 }
 
-impl Entry {
-    /// Returns the application with its text.
+impl ReasonEntry {
+    /// Returns the workload with its text.
     pub fn line(&self) -> String {
-        format!("{}: {}", self.application, self.text)
+        format!("{}: {}", self.workload, self.text)
     }
 }
 
 /// Sorts reasons by their rank, and joins those that differ only in what they are about.
-pub(super) fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
-    let mut alike: IndexMap<(String, String), (Reason, IndexSet<String>)> =
+pub(super) fn ranked(reasons: Vec<VerdictReason>) -> Vec<VerdictReason> {
+    let mut alike: IndexMap<(String, String), (VerdictReason, IndexSet<String>)> =
         IndexMap::with_capacity(reasons.len());
     for reason in reasons {
         let about = reason.about.clone();
@@ -151,7 +152,7 @@ pub(super) fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
 
     let mut all = Vec::with_capacity(alike.len());
     for (reason, subjects) in alike.into_values() {
-        all.push(Reason { about: first_of(&Vec::from_iter(subjects)), ..reason });
+        all.push(VerdictReason { about: first_of(&Vec::from_iter(subjects)), ..reason });
     }
     all.sort_by_key(|reason| reason.topic);
     all

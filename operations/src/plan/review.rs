@@ -6,15 +6,15 @@ use std::sync::{Arc, OnceLock};
 use engine::law::Violation;
 use engine::plan::{Plan, StepId, WrittenPaths};
 use engine::problem::Failure;
-use engine::sent::Sent;
+use engine::sent_commands::Sent;
 use runtime::session::Session;
 use stdlib::inventory::UnreachableNode;
 
 use super::failed_checks::FailedChecks;
 use super::forecast::Forecast;
 use super::hash;
-use super::reasons::Reason;
-use super::verdict::Verdict;
+use super::reasons::VerdictReason;
+use super::verdict::PlanVerdict;
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
 
@@ -27,7 +27,7 @@ pub struct PlanReview {
     /// The name of the cluster.
     pub cluster: ClusterName,
     /// The blockers, the warnings and the notes. The other fields are their evidence.
-    pub verdict: Verdict,
+    pub verdict: PlanVerdict,
     /// The durations and the drains.
     pub forecast: Forecast,
     /// The results of the rehearsal.
@@ -40,7 +40,7 @@ pub struct PlanReview {
     pub own_steps: Vec<String>,
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings whose checks read the cluster, or the request.
-    pub(crate) early_warnings: Vec<Reason>,
+    pub(crate) early_warnings: Vec<VerdictReason>,
     pub(crate) paths: WrittenPaths,
     pub(crate) hash: OnceLock<String>,
 }
@@ -108,7 +108,7 @@ pub struct Rehearsed {
 pub struct CommandsByStep {
     /// By the step of the real plan.
     pub steps: BTreeMap<StepId, StepCommands>,
-    /// The commands that belong to none of its steps, such as those of the application watch.
+    /// The commands that belong to none of its steps, such as those of the workload watch.
     pub others: Vec<Sent>,
 }
 

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use dsl::Checked;
-use dsl::program::{Effect, Kind, Program};
+use dsl::CheckedProgram;
+use dsl::program::{Effect, Program, VerbKind};
 
 use super::values_connection;
 use crate::files::loader;
@@ -12,7 +12,7 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::run::is_same_extension;
 use crate::playbook::compile;
-use crate::{Context, Notice, Result};
+use crate::{CommandContext, Notice, Result};
 
 pub(super) struct SharedExtensions(Vec<PathBuf>);
 
@@ -25,7 +25,12 @@ impl SharedExtensions {
 
     /// Checks a playbook with all extensions. One that takes no node out of service runs without the shared ones if they only
     /// fit an upgrade, for example because they name its stages.
-    pub(super) fn compile(&self, cx: &Context, file: &Path, args: &RunOptions) -> Result<Checked> {
+    pub(super) fn compile(
+        &self,
+        cx: &CommandContext,
+        file: &Path,
+        args: &RunOptions,
+    ) -> Result<CheckedProgram> {
         let mut checked = compile::read(file, &args.path, &args.with)?;
         if let Some(program) = &mut checked.program {
             for attachment in &mut program.attachments {
@@ -44,7 +49,7 @@ impl SharedExtensions {
         if !fit_upgrade || alone.program.as_ref().is_none_or(disrupts) {
             return Ok(checked);
         }
-        cx.report(Notice::ExtensionsLeftOut(&self.0));
+        cx.report(Notice::ExtensionsExcluded(&self.0));
         Ok(alone)
     }
 
@@ -65,7 +70,7 @@ fn disrupts(program: &Program) -> bool {
     program.called().any(|task| {
         let header = &task.header;
         header.effect == Effect::DisruptsNode
-            || matches!(header.kind, Kind::Drain | Kind::Command)
+            || matches!(header.kind, VerbKind::Drain | VerbKind::Command)
             || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty())
     })
 }

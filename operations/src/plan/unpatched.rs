@@ -5,7 +5,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 
 use crate::one_line;
-use crate::plan::checks::only::PATCH_CONTROL_PLANE;
+use crate::plan::checks::selected_nodes::PATCH_CONTROL_PLANE;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
 

@@ -3,10 +3,10 @@
 
 use dsl::aliases;
 use dsl::eval::Data;
-use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
+use dsl::program::{Effect, Param, Program, Property, VerbKind, WINDOW};
 use dsl::value::{Batch, Value};
 use dsl::window::Window;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{Gate, Plan, Step, service};
@@ -18,9 +18,9 @@ use super::review::PlanReview;
 use super::shared_extensions::SharedExtensions;
 use crate::library::{settings, shipped};
 use crate::options::connection;
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
-const WAY_BACK: &str = "way_back";
+const ROLLBACK_WINDOW: &str = "way_back";
 
 /// The unused settings by name, each with its value and its source.
 #[derive(Clone, Default)]
@@ -29,7 +29,7 @@ pub struct UnusedSettings(IndexMap<String, (Value, Origin)>);
 impl UnusedSettings {
     /// Removes them from the given values, and validates them. Other unknown names stay, and the plan reports them.
     pub(super) fn take(
-        cx: &Context,
+        cx: &CommandContext,
         program: &Program,
         extensions: &SharedExtensions,
         given: &mut Given,
@@ -100,7 +100,7 @@ impl UnusedSettings {
                 None | Some(Value::None | Value::Duration(0) | Value::Bool(false)) => false,
                 Some(Value::Text(question)) => !plan.approvals.values().any(|asked| asked.contains(question)),
                 // A playbook can also wait with the verb `soak`.
-                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == Kind::Soak),
+                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == VerbKind::Soak),
             };
             if is_idle {
                 notes.push(format!("`{name}` has no effect, because no node follows a canary"));
@@ -108,7 +108,7 @@ impl UnusedSettings {
         }
 
         // Only an extension from a values file gets this far without its point.
-        let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
+        let releases = plan.steps.iter().any(|step| step.kind == VerbKind::Release);
         for attachment in
             plan.attachments.iter().filter(|one| one.points == 0 && one.may_miss.is_none() && !releases)
         {
@@ -118,7 +118,7 @@ impl UnusedSettings {
             ));
         }
 
-        let monitors = plan.applications.as_ref().is_some_and(|settings| !settings.urls.is_empty());
+        let monitors = plan.workloads.as_ref().is_some_and(|settings| !settings.urls.is_empty());
         if monitors && review.session.ports.kube.is_none() {
             notes.push("`url` is not monitored, because the run has no cluster".to_string());
         }
@@ -163,7 +163,7 @@ fn find<'p>(program: &'p Program, name: &str) -> Option<&'p Param> {
 
 /// Returns the value that disables a restriction.
 fn off(name: &str) -> &'static str {
-    if name == WAY_BACK { "0s" } else { "none" }
+    if name == ROLLBACK_WINDOW { "0s" } else { "none" }
 }
 
 /// Returns whether a playbook receives a given value.
@@ -171,7 +171,7 @@ pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue)
     let Some(own) = find(program, name) else { return false };
     // A patch can be downgraded at any time, so a file's rollback window only applies to minor upgrades.
     let is_patch = PlaybookId::of(&program.title) == PlaybookId::BuiltIn("kubeadm-patch");
-    if is_patch && name == WAY_BACK && matches!(value.origin, Origin::Values(_)) {
+    if is_patch && name == ROLLBACK_WINDOW && matches!(value.origin, Origin::Values(_)) {
         return false;
     }
 
@@ -186,7 +186,7 @@ pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue)
 fn cluster_wide(name: &str, value: &GivenValue) -> Option<Value> {
     let RawValue::Data(data) = &value.written else { return None };
     match (name, data) {
-        ("target", Data::Text(text)) if Release::read(text).is_ok() => Some(Value::Text(text.clone())),
+        ("target", Data::Text(text)) if WantedVersion::read(text).is_ok() => Some(Value::Text(text.clone())),
         ("patch_control_plane", Data::Bool(patches)) => Some(Value::Bool(*patches)),
         _ => None,
     }
@@ -269,7 +269,7 @@ fn violation(
                 format!("it disrupts the API server on {node} without removing it from the load balancer");
             Some((why, "add `leave service` and `return to service` to the playbook"))
         }
-        (WAY_BACK, Value::Duration(1..)) if !stays_in_minor(plan, inventory) => {
+        (ROLLBACK_WINDOW, Value::Duration(1..)) if !stays_in_minor(plan, inventory) => {
             let upgrades = changes().any(|step| service::upgraded_server(step).is_some())
                 && !plan.steps.iter().any(Step::may_downgrade);
             let why = "it upgrades the control plane without a rollback window".to_string();
@@ -300,7 +300,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
     let mut servers: IndexSet<&str> = servers.map(|node| node.name.as_str()).collect();
     // A restore stops all servers.
-    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == Kind::Restore) {
+    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == VerbKind::Restore) {
         return None;
     }
     for node in plan.steps.iter().filter_map(service::rotated_out) {
@@ -316,7 +316,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     // Static pods survive a drain, and a restart of the kubelet or the runtime.
     let interrupts = |step: &&Step| {
         let spares_pods =
-            step.drains() || step.kind == Kind::Restart || step.has(Property::ConfiguresKubelet);
+            step.drains() || step.kind == VerbKind::Restart || step.has(Property::ConfiguresKubelet);
         step.changes()
             && step.effect == Effect::DisruptsNode
             && (!spares_pods || service::upgraded_server(step).is_some())

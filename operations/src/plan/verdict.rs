@@ -3,9 +3,9 @@
 use engine::plan::{Plan, Step};
 
 pub use super::notes::NoteKind;
-pub use super::reasons::{Reason, Topic};
+pub use super::reasons::{Topic, VerdictReason};
 
-use super::checks::{self, losses};
+use super::checks::{self, data_loss};
 use super::names::step_name;
 use super::request::RunRequest;
 use super::review::PlanReview;
@@ -17,55 +17,56 @@ use crate::record::summary::RunSummary;
 
 /// The findings of the checks before a run.
 #[derive(Debug, Default, PartialEq)]
-pub struct Verdict {
+pub struct PlanVerdict {
     /// The reasons that forbid the run.
-    pub blockers: Vec<Reason>,
+    pub blockers: Vec<VerdictReason>,
     /// The problems that a person should look at before the run, the most urgent one first.
-    pub warnings: Vec<Reason>,
+    pub warnings: Vec<VerdictReason>,
     /// What a person should know, but need not act on.
     pub notes: Vec<(NoteKind, String)>,
     /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
     pub overrun: Option<Overrun>,
 }
 
-impl Verdict {
+impl PlanVerdict {
     /// Collects, merges and sorts all that a review has found. Proposed upgrades keep the user's options.
-    pub(crate) fn of_plan(request: &RunRequest, review: &PlanReview, global: &GlobalOptions) -> Verdict {
+    pub(crate) fn of_plan(request: &RunRequest, review: &PlanReview, global: &GlobalOptions) -> PlanVerdict {
         let (mut blockers, mut warnings) = checks::all(review);
         warnings.splice(..0, other_upgrades::early_kubelets(review, &request.args));
         if shadows_window(&request.program, &review.plan) {
             let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
-            warnings.push(Reason::new(Topic::Other, "window", text).with_fix("remove or rename it"));
+            warnings.push(VerdictReason::new(Topic::Other, "window", text).with_fix("remove or rename it"));
         }
         let overrun = windows::overrun(&request.program, review);
         if let Some(Overrun { window, text, .. }) = &overrun {
-            warnings.push(Reason::new(Topic::Overrun, format!("window {window}"), text));
+            warnings.push(VerdictReason::new(Topic::Overrun, format!("window {window}"), text));
         }
         warnings.sort_by_key(|warning| warning.topic);
 
-        for Reason { fix, .. } in blockers.iter_mut().chain(&mut warnings) {
+        for VerdictReason { fix, .. } in blockers.iter_mut().chain(&mut warnings) {
             let with_options =
                 other_upgrades::with_settings(fix, &request.args, &review.plan, &review.session.inventory);
             *fix = global.complete_advice(&with_options);
         }
-        Verdict { blockers, warnings, notes: notes::all(request, review), overrun }
+        PlanVerdict { blockers, warnings, notes: notes::all(request, review), overrun }
     }
 
     /// Returns the verdict of a run that only checks.
-    pub fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
+    pub fn of_run(plan: &Plan, run: &RunSummary) -> PlanVerdict {
         let failures = run.failures().into_iter();
-        let blockers = failures
-            .map(|(id, failed)| Reason::new(Topic::Other, step_name(plan, id), &failed.failure.message));
+        let blockers = failures.map(|(id, failed)| {
+            VerdictReason::new(Topic::Other, step_name(plan, id), &failed.failure.message)
+        });
         let mut warnings = Vec::new();
         for (id, step) in &run.steps {
             warnings.extend(
                 step.outcome
                     .warnings()
                     .iter()
-                    .map(|text| Reason::new(Topic::Check, step_name(plan, *id), text)),
+                    .map(|text| VerdictReason::new(Topic::Check, step_name(plan, *id), text)),
             );
         }
-        Verdict { blockers: blockers.collect(), warnings, ..Verdict::default() }
+        PlanVerdict { blockers: blockers.collect(), warnings, ..PlanVerdict::default() }
     }
 
     /// Returns the notes of the given kinds.
@@ -79,14 +80,14 @@ impl Verdict {
     }
 
     /// Returns the warnings with a topic.
-    pub fn warnings_about(&self, topic: Topic) -> Vec<&Reason> {
+    pub fn warnings_about(&self, topic: Topic) -> Vec<&VerdictReason> {
         self.warnings.iter().filter(|warning| warning.topic == topic).collect()
     }
 
     /// Returns the warnings for programs. These have always found each loss of data here, also one that the user has chosen.
-    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<Reason> {
+    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<VerdictReason> {
         let mut all = self.warnings.clone();
-        all.extend(losses::chosen(&review.forecast.drains.losses, &review.plan));
+        all.extend(data_loss::chosen(&review.forecast.drains.losses, &review.plan));
         all.sort_by_key(|warning| warning.topic);
         all
     }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use dsl::source::{BadScript, LoadError, Loader, Sources};
-use dsl::{Checked, check_any};
+use dsl::{CheckedProgram, check_any};
 use runtime::script;
 
 use crate::digest::digest;
@@ -15,7 +15,7 @@ use crate::package::{Project, tables};
 use crate::{Error, Result};
 
 /// Loads unsaved texts first, then shipped modules and playbooks from the binary, and then files from disk.
-pub struct Files<'l, U> {
+pub struct PlaybookFiles<'l, U> {
     /// Returns the text of a path that is open in an editor or was already read.
     pub unsaved: U,
     /// The folders of the libraries.
@@ -26,7 +26,7 @@ pub struct Files<'l, U> {
     pub project: Project,
 }
 
-impl<U> Files<'_, U> {
+impl<U> PlaybookFiles<'_, U> {
     /// Returns the file of a playbook or a module.
     fn find(&self, path: &str) -> Result<PathBuf, LoadError> {
         let mut files: Vec<PathBuf> = match path.ends_with(".kup") || path.starts_with("std/") {
@@ -53,7 +53,7 @@ impl<U> Files<'_, U> {
     }
 }
 
-impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
+impl<U: Fn(&str) -> Option<String>> Loader for PlaybookFiles<'_, U> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         if let Some(text) = (self.unsaved)(path).or_else(|| shipped::text(path).map(str::to_string)) {
             return Ok(text);
@@ -122,7 +122,7 @@ pub fn open_project(playbook: &Path) -> Result<Project> {
 }
 
 /// Reads and checks a playbook with the extensions of `--with`, and all modules that they use, after [`open_project`].
-pub fn read(path: &Path, libraries: &[PathBuf], with: &[PathBuf]) -> Result<Checked> {
+pub fn read(path: &Path, libraries: &[PathBuf], with: &[PathBuf]) -> Result<CheckedProgram> {
     let project = open_project(path)?;
     let extensions = extensions(with)?;
     let (path, text) = match shipped::find(path).transpose()? {
@@ -159,7 +159,7 @@ pub(crate) fn extension_name(extension: &Path) -> String {
 }
 
 /// Checks a text as the content of a file. This does not verify its packages.
-pub fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
+pub fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> CheckedProgram {
     check_in(Project::of(path).unwrap_or_default(), path, text, libraries, &[])
 }
 
@@ -170,11 +170,11 @@ pub fn check_in(
     text: &str,
     libraries: &[PathBuf],
     extensions: &[String],
-) -> Checked {
+) -> CheckedProgram {
     // The path is only shown in messages, so invalid UTF-8 can be replaced.
     let name = path.to_string_lossy();
     let unsaved = |path: &str| (path == name).then(|| text.to_string());
-    check_any(&name, &Files { unsaved, libraries, extensions, project }, stdlib::PRELUDE)
+    check_any(&name, &PlaybookFiles { unsaved, libraries, extensions, project }, stdlib::PRELUDE)
 }
 
 /// Returns the digest of the user's own playbook and modules, or an empty text if there are none. Those of kup may change

@@ -1,26 +1,26 @@
 //! Applies the certain fixes of diagnostics, for `kup check --fix` and for editors.
 
-use dsl::Checked;
+use dsl::CheckedProgram;
 use dsl::span::FileId;
 
-use crate::playbook::position::{Place, place};
+use crate::playbook::position::{SourcePosition, place};
 
 /// A text after all certain fixes were applied.
 pub struct Fixed {
     /// The new text.
     pub text: String,
     /// The changes, in the order in which they were applied.
-    pub changes: Vec<Change>,
+    pub changes: Vec<AppliedFix>,
     /// The result of checking the new text.
-    pub checked: Checked,
+    pub checked: CheckedProgram,
 }
 
 /// An applied fix. Its position refers to the text before the fix.
-pub struct Change {
+pub struct AppliedFix {
     /// The code of the diagnostic.
     pub code: &'static str,
     /// Where the replaced text began.
-    pub place: Place,
+    pub place: SourcePosition,
     /// The replaced text.
     pub was: String,
     /// The new text.
@@ -32,7 +32,7 @@ pub struct Change {
 const ROUNDS: usize = 64;
 
 /// Fixes a text until there are no fixes left. `check` checks a text as the content of the file.
-pub fn fix(mut text: String, check: impl Fn(&str) -> Checked) -> Fixed {
+pub fn fix(mut text: String, check: impl Fn(&str) -> CheckedProgram) -> Fixed {
     let mut changes = Vec::new();
     let mut checked = check(&text);
     for _ in 0..ROUNDS {
@@ -41,7 +41,7 @@ pub fn fix(mut text: String, check: impl Fn(&str) -> Checked) -> Fixed {
             if let Some(patch) = &d.patch {
                 let was = checked.sources.slice(patch.span).to_string();
                 let place = place(&checked.sources, patch.span);
-                changes.push(Change { code: d.code, place, was, is: patch.with.clone() });
+                changes.push(AppliedFix { code: d.code, place, was, is: patch.with.clone() });
             }
         }
         text = better;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The start of a span. Lines and columns start at 1, and columns count characters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct SourcePosition {
     /// The path of the file.
     pub file: String,
     /// The line.
@@ -16,7 +16,7 @@ pub struct Place {
 }
 
 /// Returns the position where a span starts.
-pub fn place(sources: &Sources, span: Span) -> Place {
+pub fn place(sources: &Sources, span: Span) -> SourcePosition {
     let (line, column) = sources.line_col(span.file, span.start);
-    Place { file: sources.path(span.file).to_string(), line, column }
+    SourcePosition { file: sources.path(span.file).to_string(), line, column }
 }

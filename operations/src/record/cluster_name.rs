@@ -4,7 +4,7 @@ use std::fmt;
 
 use engine::inventory::Inventory;
 use runtime::address::Address;
-use runtime::journal::Header;
+use runtime::journal::JournalHeader;
 use runtime::real;
 use serde::{Deserialize, Serialize};
 
@@ -25,13 +25,13 @@ pub struct ClusterName {
 
 impl ClusterName {
     /// Returns the name of a real cluster. A pod has no context, so there the address is the name.
-    pub(crate) fn of(cluster: &real::Cluster) -> ClusterName {
+    pub(crate) fn of(cluster: &real::ClusterClient) -> ClusterName {
         let server = Address(&cluster.server).without_login();
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
     }
 
     /// Returns the name that a real run has recorded.
-    pub(super) fn of_run(header: &Header) -> ClusterName {
+    pub(super) fn of_run(header: &JournalHeader) -> ClusterName {
         ClusterName { name: header.cluster_name.clone(), server: header.server.clone(), simulated: false }
     }
 

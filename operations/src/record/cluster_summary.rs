@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use dsl::value::{Minor, Value, Version};
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use engine::claim::Name;
 use engine::component::{CLUSTER, is_combined};
 use engine::event::Outcome;
@@ -35,7 +35,7 @@ pub struct ClusterSummary {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Server {
     /// Only a minor version if the provider has chosen the patch.
-    version: Option<Release>,
+    version: Option<WantedVersion>,
     is_emulating: bool,
     /// Whether a version change has started without a confirmed result.
     is_changing: bool,
@@ -45,7 +45,7 @@ impl ClusterSummary {
     /// Summarizes a cluster as kup has read it.
     pub fn of(inventory: &Inventory) -> ClusterSummary {
         let server = |version: Option<&Version>| Server {
-            version: version.cloned().map(Release::Patch),
+            version: version.cloned().map(WantedVersion::Patch),
             ..Server::default()
         };
         let mut summary = ClusterSummary::default();
@@ -94,7 +94,7 @@ impl ClusterSummary {
             let step = saved.plan().step(id);
             // A user's own restart, or a reboot, also starts the kubelet that the run has installed.
             if let Some(node) = Name::KubeletInstalled.subject_in(&step.ensures)
-                && let Some(Release::Patch(version)) = version_in(step)
+                && let Some(WantedVersion::Patch(version)) = version_in(step)
             {
                 installed.insert(node, version);
             } else if let Some(node) = step.node.as_deref().filter(|node| installed.contains_key(node))
@@ -207,14 +207,14 @@ impl ClusterSummary {
 
 impl Server {
     fn patch(&self) -> Option<&Version> {
-        if let Some(Release::Patch(version)) = &self.version { Some(version) } else { None }
+        if let Some(WantedVersion::Patch(version)) = &self.version { Some(version) } else { None }
     }
 
     /// Returns for example `v1.37.4 (emulating v1.36, kubelet v1.36.8)`.
     fn describe(&self, kubelet: Option<&Version>) -> String {
         let (version, minor) = match &self.version {
-            Some(Release::Patch(version)) => (version.to_string(), version.minor()),
-            Some(Release::Minor(minor)) => (minor.to_string(), *minor),
+            Some(WantedVersion::Patch(version)) => (version.to_string(), version.minor()),
+            Some(WantedVersion::Minor(minor)) => (minor.to_string(), *minor),
             None => return UNKNOWN.to_string(),
         };
 
@@ -279,10 +279,10 @@ fn tally(texts: impl Iterator<Item = String>) -> IndexMap<String, usize> {
     numbers
 }
 
-fn version_in(step: &Step) -> Option<Release> {
+fn version_in(step: &Step) -> Option<WantedVersion> {
     step.args.values().find_map(|value| match value {
-        Value::Version(version) => Some(Release::Patch(version.clone())),
-        Value::Minor(minor) => Some(Release::Minor(*minor)),
+        Value::Version(version) => Some(WantedVersion::Patch(version.clone())),
+        Value::Minor(minor) => Some(WantedVersion::Minor(*minor)),
         _ => None,
     })
 }

@@ -10,17 +10,18 @@ use std::time::{Duration, Instant};
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::journal::{
-    Journal, JournalError, Report, RunCopy, RunSecrets, SecretStorage, SecretsError, Store, Writer, run_on,
+    Journal, JournalError, RunCopy, RunSecrets, SecretStorage, SecretsError, Store, WaitReport, Writer,
+    run_on,
 };
 use runtime::real::{self, Connect, ConnectError};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
 
 use crate::random_code::random_code;
-use crate::record::control_socket::{Request, without_effect};
-use crate::record::place::Place;
+use crate::record::control_socket::{ControlRequest, without_effect};
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 /// The variable that selects the cluster with the Secrets, if it is not the one of the pod or of the command.
 const KUBECONFIG: &str = "KUP_JOURNAL_KUBECONFIG";
@@ -33,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The namespace with the Secrets of runs.
 #[derive(Clone)]
 pub(crate) struct SecretStore {
-    cx: Context,
+    cx: CommandContext,
     /// The runtime for all requests. The journal blocks the runtime of the run until a write has succeeded.
     runtime: Handle,
     client: kube::Client,
@@ -42,7 +43,7 @@ pub(crate) struct SecretStore {
 
 impl SecretStore {
     /// Returns the connection to the cluster with the Secrets. All threads of this process share it.
-    pub(crate) fn connect(cx: &Context, namespace: &str) -> Result<SecretStore> {
+    pub(crate) fn connect(cx: &CommandContext, namespace: &str) -> Result<SecretStore> {
         static SHARED: Mutex<Option<SecretStore>> = Mutex::new(None);
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(store) = shared.as_ref().filter(|store| store.namespace == namespace) {
@@ -51,7 +52,7 @@ impl SecretStore {
         Ok(shared.insert(SecretStore::new(cx, namespace)?).clone())
     }
 
-    fn new(cx: &Context, namespace: &str) -> Result<SecretStore> {
+    fn new(cx: &CommandContext, namespace: &str) -> Result<SecretStore> {
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let threads = threads.map_err(|e| Error::cannot("start threads", &e))?;
         let runtime = threads.handle().clone();
@@ -88,7 +89,7 @@ impl SecretStore {
     }
 
     /// Returns a function that reports to the user why a request takes long.
-    pub(crate) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> WaitReport {
         let cx = self.cx.clone();
         Arc::new(move |why: &str| cx.report(Notice::WaitsForSecrets { why }))
     }
@@ -99,17 +100,17 @@ fn bug(error: std::io::Error) -> Error {
 }
 
 /// The ownership of a run. When it is dropped, another process can take over the run at once.
-pub struct Owner {
+pub struct RunOwnership {
     store: SecretStore,
     writer: Arc<Writer>,
 }
 
-impl Owner {
+impl RunOwnership {
     /// Creates the owner, and shows other processes that this one is alive.
-    pub(crate) fn new(store: SecretStore, writer: Writer) -> Arc<Owner> {
+    pub(crate) fn new(store: SecretStore, writer: Writer) -> Arc<RunOwnership> {
         let writer = Arc::new(writer);
         store.runtime.spawn(Writer::keep_alive(Arc::downgrade(&writer)));
-        Arc::new(Owner { store, writer })
+        Arc::new(RunOwnership { store, writer })
     }
 
     /// Also writes the journal to the Secrets. From then on, the file is only a copy.
@@ -177,7 +178,7 @@ impl Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for RunOwnership {
     fn drop(&mut self) {
         let writer = self.writer.clone();
         // If this fails, other processes have to wait for a while.
@@ -196,9 +197,9 @@ async fn send_all(run: &Sender<Input>, inputs: Vec<Input>) -> bool {
 }
 
 /// Returns the inputs for a run that an answer contains. An invalid answer is reported, and has none.
-fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, cx: &Context) -> Vec<Input> {
+fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, cx: &CommandContext) -> Vec<Input> {
     let read = || -> Result<Vec<Vec<Input>>, String> {
-        let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
+        let requests: Vec<ControlRequest> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
         requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect()
     };
     read().inspect_err(|why| cx.report(Notice::RequestIgnored { why })).unwrap_or_default().concat()
@@ -222,7 +223,7 @@ impl Drop for Elsewhere {
 impl Elsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
-    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
+    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
 
         // Try the requests on a copy of the scheduler first.
@@ -245,7 +246,7 @@ impl Elsewhere {
     }
 
     /// Waits for the effect of requests that were left. Reports if they are kept for the next process of the run.
-    fn await_effect(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
+    fn await_effect(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
         let start = Instant::now();
         let mut is_alive = self.is_alive;
         while is_alive && start.elapsed() < ANSWER_TIMEOUT {
@@ -283,7 +284,7 @@ impl Elsewhere {
 }
 
 /// Opens the run of a key, or returns `None` if it has not begun.
-pub(crate) fn open(cx: &Context, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
+pub(crate) fn open(cx: &CommandContext, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
     let store = SecretStore::connect(cx, namespace)?;
     let secrets = store.run(key);
     let reading = store.run(key);
@@ -292,7 +293,7 @@ pub(crate) fn open(cx: &Context, namespace: &str, key: &str) -> Result<Option<Ru
 }
 
 /// Opens a run by its ID.
-pub(crate) fn open_id(cx: &Context, namespace: &str, run: &str) -> Result<RunRecord> {
+pub(crate) fn open_id(cx: &CommandContext, namespace: &str, run: &str) -> Result<RunRecord> {
     let store = SecretStore::connect(cx, namespace)?;
     let client = store.client.clone();
     let place = namespace.to_string();
@@ -308,11 +309,16 @@ pub(crate) fn open_id(cx: &Context, namespace: &str, run: &str) -> Result<RunRec
     opened(cx, &store, secrets, &copy)
 }
 
-fn opened(cx: &Context, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord> {
+fn opened(
+    cx: &CommandContext,
+    store: &SecretStore,
+    secrets: RunSecrets,
+    copy: &RunCopy,
+) -> Result<RunRecord> {
     let root = cx.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
         Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
     let mut saved = RunRecord::load(cx, copy.restore(&Store::new(root))?)?;
-    saved.place = Place::Elsewhere(Arc::new(elsewhere));
+    saved.place = RunLocation::Elsewhere(Arc::new(elsewhere));
     Ok(saved)
 }

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use crate::identity::whoami;
 use crate::library::shipped;
 use crate::record::run_record::RunRecord;
-use crate::record::stored_playbook::Playbook;
+use crate::record::stored_playbook::CheckedPlaybook;
 
 /// The settings whose effect the steps of a plan do not show, each with the reason why it stays.
 const FIXED: [(&str, &str); 2] = [
@@ -19,7 +19,7 @@ const FIXED: [(&str, &str); 2] = [
 ];
 
 /// Why a run cannot take new values.
-pub(crate) enum Refusal {
+pub(crate) enum SettingsRefusal {
     /// A name or a value is wrong.
     Params(Vec<ParamError>),
     /// The values need another plan, for this reason.
@@ -29,7 +29,7 @@ pub(crate) enum Refusal {
 }
 
 /// New values that a run can take.
-pub(crate) struct Change {
+pub(crate) struct SettingsChange {
     /// The decision for the journal.
     pub(crate) settings: NewSettings,
     /// The plan that a new run with these values would have.
@@ -39,9 +39,9 @@ pub(crate) struct Change {
 /// Returns the change for some values, which are texts by their names. Returns `None` if the run has them already.
 pub(crate) fn change(
     saved: &RunRecord,
-    playbook: &Playbook,
+    playbook: &CheckedPlaybook,
     texts: &IndexMap<String, String>,
-) -> Result<Option<Change>, Refusal> {
+) -> Result<Option<SettingsChange>, SettingsRefusal> {
     let stored = saved.scheduler().plan();
     let mut given = known_values(stored, playbook);
     let old = build(saved, playbook, &given)?;
@@ -55,16 +55,16 @@ pub(crate) fn change(
     }
     for (name, reason) in FIXED {
         if changed.iter().any(|param| param.is_setting && param.name == name) {
-            return Err(Refusal::OtherPlan(reason.to_string()));
+            return Err(SettingsRefusal::OtherPlan(reason.to_string()));
         }
     }
 
     let is_of_kup = |param: &Param| shipped::text(playbook.sources.path(param.span.file)).is_some();
     let only_own_settings = changed.iter().all(|param| param.is_setting && is_of_kup(param));
     let plans = PlanPair { old: &old, new: &new, only_own_settings };
-    let edits = Edits::find(&plans, stored).map_err(Refusal::OtherPlan)?;
+    let edits = Edits::find(&plans, stored).map_err(SettingsRefusal::OtherPlan)?;
     if !edits.have_effect(|id| saved.state().goes_back() || saved.scheduler().may_still_start(id)) {
-        return Err(Refusal::NoEffect);
+        return Err(SettingsRefusal::NoEffect);
     }
 
     let mut settings = BTreeMap::new();
@@ -76,11 +76,11 @@ pub(crate) fn change(
         }
     }
     let settings = NewSettings { by: whoami(), why: String::new(), settings, was, edits };
-    Ok(Some(Change { settings, plan: new }))
+    Ok(Some(SettingsChange { settings, plan: new }))
 }
 
 /// Returns the values that were given to a run. A default is left out, because it can depend on a setting that changes.
-fn known_values(stored: &Plan, playbook: &Playbook) -> IndexMap<String, GivenValue> {
+fn known_values(stored: &Plan, playbook: &CheckedPlaybook) -> IndexMap<String, GivenValue> {
     let mut known = IndexMap::new();
     for (name, origin) in params::origins(&playbook.program, &IndexMap::new()) {
         let is_default = stored.origins.get(&name) == Some(&origin.to_string());
@@ -95,12 +95,12 @@ fn known_values(stored: &Plan, playbook: &Playbook) -> IndexMap<String, GivenVal
 /// Plans the playbook for the nodes as they were at the start of the run.
 fn build(
     saved: &RunRecord,
-    playbook: &Playbook,
+    playbook: &CheckedPlaybook,
     given: &IndexMap<String, GivenValue>,
-) -> Result<Plan, Refusal> {
+) -> Result<Plan, SettingsRefusal> {
     let inventory = &stdlib::inventory::with_releases(&saved.stored.inventory);
-    let values = params::resolve(&playbook.program, given, inventory).map_err(Refusal::Params)?;
+    let values = params::resolve(&playbook.program, given, inventory).map_err(SettingsRefusal::Params)?;
     plan::build(&playbook.program, inventory, &values).map_err(|found| {
-        Refusal::OtherPlan(found.first().map(|first| first.message.clone()).unwrap_or_default())
+        SettingsRefusal::OtherPlan(found.first().map(|first| first.message.clone()).unwrap_or_default())
     })
 }

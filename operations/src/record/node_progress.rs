@@ -7,11 +7,11 @@ use engine::claim::Name;
 use engine::exceptions::Exception;
 use engine::inventory::Node;
 use engine::plan::StepId;
-use engine::problem::culprit::Kind;
+use engine::problem::root_cause::RootCauseKind;
 use engine::scheduler::StepState;
 use serde::{Deserialize, Serialize};
 
-use crate::record::culprits::{self, Blame};
+use crate::record::root_causes::{self, Blame};
 use crate::record::run_record::RunRecord;
 use crate::wording::step_label;
 
@@ -28,10 +28,11 @@ pub enum NodeState {
     InProgress,
     /// The run has not changed it. Downloads do not count.
     ToDo,
-    /// It is the culprit of a failure, or one of its steps has failed for a reason in the cluster as a whole.
+    /// It is the root cause of a failure, or one of its steps has failed for a reason in the cluster as a whole.
     Failed,
     /// A user has left it out.
-    LeftOut,
+    #[serde(rename = "left_out")]
+    Excluded,
     /// It has left the cluster.
     Lost,
     /// Its changes were undone.
@@ -63,7 +64,7 @@ impl NodeState {
             NodeState::InProgress => "in progress",
             NodeState::ToDo => "pending",
             NodeState::Failed => "failed",
-            NodeState::LeftOut => "excluded",
+            NodeState::Excluded => "excluded",
             NodeState::Lost => "lost",
             NodeState::RolledBack => "rolled back",
         }
@@ -87,7 +88,7 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
         }
 
         let state = match exceptions.of(name) {
-            Some(Exception::LeftOut) => NodeState::LeftOut,
+            Some(Exception::Excluded) => NodeState::Excluded,
             Some(Exception::Lost) => NodeState::Lost,
             None if rolled_back.contains(&name) && !saved.state().rollback_started => NodeState::RolledBack,
             None if problems.failed.contains_key(name) => NodeState::Failed,
@@ -117,7 +118,7 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
             nodes.push(NodeProgress {
                 node: node.clone(),
                 pool: UNKNOWN_POOL.to_string(),
-                state: NodeState::LeftOut,
+                state: NodeState::Excluded,
                 version: None,
                 installed: None,
                 problem: String::new(),
@@ -243,20 +244,22 @@ impl Problems {
             found.failed.insert(node.clone(), why.clone());
         }
 
-        for Blame { step: id, culprit, is_undo, is_open } in culprits::blames(saved) {
+        for Blame { step: id, root_cause, is_undo, is_open } in root_causes::blames(saved) {
             let step = format!(
                 "{}`{}`",
                 if is_undo { "the undo of " } else { "" },
                 step_label(saved.plan().step(id))
             );
             let own = saved.plan().subject(id);
-            match (culprit.kind, own) {
-                (Kind::Node, _) if is_open && own != Some(&culprit.name) => {
+            match (root_cause.kind, own) {
+                (RootCauseKind::Node, _) if is_open && own != Some(&root_cause.name) => {
                     let on = own.map(|node| format!(" on {node}")).unwrap_or_default();
-                    found.failed.entry(culprit.name).or_insert(format!("blocking {step}{on}"));
+                    found.failed.entry(root_cause.name).or_insert(format!("blocking {step}{on}"));
                 }
-                (Kind::Workload, Some(node)) if culprit.blocks.is_empty() && !is_undo => {
-                    found.waiting.insert(node.to_string(), format!("{step} is waiting for {}", culprit.name));
+                (RootCauseKind::Workload, Some(node)) if root_cause.blocks.is_empty() && !is_undo => {
+                    found
+                        .waiting
+                        .insert(node.to_string(), format!("{step} is waiting for {}", root_cause.name));
                 }
                 (_, Some(node)) => drop(found.failed.insert(node.to_string(), format!("{step} failed"))),
                 (_, None) => {}

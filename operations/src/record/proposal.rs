@@ -9,14 +9,14 @@ use crate::record::run_record::RunRecord;
 #[derive(Clone, Debug)]
 pub struct Proposal {
     /// The command that the user enters.
-    pub command: Command,
+    pub command: ProposedCommand,
     /// Its purpose, such as `continue without w2`. It is empty if the command only accepts findings.
     pub purpose: String,
 }
 
 /// The command of a proposal.
 #[derive(Clone, Debug)]
-pub enum Command {
+pub enum ProposedCommand {
     /// A command for the run, or a shipped playbook on its cluster.
     Remedy(Remedy),
     /// A new run that has options of the old one.
@@ -26,19 +26,19 @@ pub enum Command {
 impl Proposal {
     /// Proposes a remedy.
     pub fn new(remedy: Remedy, purpose: impl Into<String>) -> Proposal {
-        Proposal { command: Command::Remedy(remedy), purpose: purpose.into() }
+        Proposal { command: ProposedCommand::Remedy(remedy), purpose: purpose.into() }
     }
 
     /// Proposes a new run with these options.
     pub(crate) fn new_run(args: RunOptions, purpose: impl Into<String>) -> Proposal {
-        Proposal { command: Command::NewRun(Box::new(args)), purpose: purpose.into() }
+        Proposal { command: ProposedCommand::NewRun(Box::new(args)), purpose: purpose.into() }
     }
 
     /// Returns its remedy, if it has one.
     pub fn remedy(&self) -> Option<&Remedy> {
         match &self.command {
-            Command::Remedy(remedy) => Some(remedy),
-            Command::NewRun(_) => None,
+            ProposedCommand::Remedy(remedy) => Some(remedy),
+            ProposedCommand::NewRun(_) => None,
         }
     }
 
@@ -61,17 +61,17 @@ impl Proposal {
     /// Returns its label in plain output.
     pub fn plain_label(&self, saved: &RunRecord) -> String {
         match &self.command {
-            Command::NewRun(args) => args.label(&saved.run_options().unwrap_or_default()),
-            Command::Remedy(_) => permissions::label(self.permissions(), false),
+            ProposedCommand::NewRun(args) => args.label(&saved.run_options().unwrap_or_default()),
+            ProposedCommand::Remedy(_) => permissions::label(self.permissions(), false),
         }
     }
 
     fn permissions(&self) -> Option<String> {
         let (set, accept) = match &self.command {
-            Command::NewRun(args) => return args.permissions(),
-            Command::Remedy(Remedy::Resume { set, accept, .. }) => (set, &accept[..]),
-            Command::Remedy(Remedy::Run { set, .. }) => (set, &[][..]),
-            Command::Remedy(_) => return None,
+            ProposedCommand::NewRun(args) => return args.permissions(),
+            ProposedCommand::Remedy(Remedy::Resume { set, accept, .. }) => (set, &accept[..]),
+            ProposedCommand::Remedy(Remedy::Run { set, .. }) => (set, &[][..]),
+            ProposedCommand::Remedy(_) => return None,
         };
         permissions::describe(set.iter().map(|(name, value)| (name.as_str(), value.as_str())), accept)
     }
@@ -84,8 +84,8 @@ impl Proposal {
     /// Returns the same with `run` in the place of the ID. An empty one means the last run.
     pub(crate) fn line_with(&self, saved: &RunRecord, run: &str) -> String {
         match &self.command {
-            Command::Remedy(remedy) => saved.options.complete_with_cluster(&remedy.line(run)),
-            Command::NewRun(args) => args.command("run", &saved.options),
+            ProposedCommand::Remedy(remedy) => saved.options.complete_with_cluster(&remedy.line(run)),
+            ProposedCommand::NewRun(args) => args.command("run", &saved.options),
         }
     }
 }

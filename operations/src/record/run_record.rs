@@ -12,22 +12,22 @@ use engine::event::{Event, Outcome};
 use engine::exceptions::Exceptions;
 use engine::params::Origin;
 use engine::plan::{Plan, StepId};
-use engine::scheduler::{Input, Mode, Scheduler, State};
+use engine::scheduler::{Input, Mode, RunState, Scheduler};
 use engine::stop::Stop;
-use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
+use runtime::journal::{Journal, JournalError, JournalRecords, RunDir, StoredPlan};
 use runtime::local_files;
 
 use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::ChangingRun;
-use crate::record::place::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::selection;
 use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::time_spent::TimeSpent;
 use crate::record::{key, node_progress};
 use crate::wording::{said_by, setting_name};
-use crate::{Context, Error, Exit, Result, one_line};
+use crate::{CommandContext, Error, Exit, Result, one_line};
 
 /// The record of a run.
 pub struct RunRecord {
@@ -36,9 +36,9 @@ pub struct RunRecord {
     /// The plan and the inventory.
     pub stored: StoredPlan,
     /// The events of the journal.
-    pub recorded: Records,
+    pub recorded: JournalRecords,
     /// Where the run is kept.
-    pub place: Place,
+    pub place: RunLocation,
     /// The options for proposed commands. The hints in the events have them already.
     pub options: GlobalOptions,
     /// The notes of the runs that have changed its cluster. Empty until kup has asked the cluster.
@@ -50,7 +50,7 @@ pub struct RunRecord {
 
 impl RunRecord {
     /// Reads a run from its folder.
-    pub(crate) fn load(cx: &Context, folder: RunDir) -> Result<RunRecord> {
+    pub(crate) fn load(cx: &CommandContext, folder: RunDir) -> Result<RunRecord> {
         // Each error of the plan has its path, and so the name of the run.
         let stored = folder.load()?;
         let recorded = folder.read(&stored).map_err(|error| Error::of_journal(error, &folder))?;
@@ -58,7 +58,12 @@ impl RunRecord {
     }
 
     /// Replays the events of a run.
-    pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
+    pub(crate) fn new(
+        cx: &CommandContext,
+        folder: RunDir,
+        stored: StoredPlan,
+        mut recorded: JournalRecords,
+    ) -> RunRecord {
         let place = key::place_of(&folder);
         let mut options = cx.global.of_run(&folder);
         // Otherwise a proposed command would select the current context.
@@ -80,18 +85,18 @@ impl RunRecord {
     pub(crate) fn open_journal(&mut self) -> Result<Journal, JournalError> {
         let run = self.id();
         match &self.place {
-            Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
-            Place::Copy { namespace, .. } => {
+            RunLocation::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
+            RunLocation::Copy { namespace, .. } => {
                 return Err(JournalError::Content(format!(
                     "run {run} is stored in Secrets, and this machine has only a copy; add `--journal {namespace}`"
                 )));
             }
-            Place::Here | Place::Owned(_) => {}
+            RunLocation::Here | RunLocation::Owned(_) => {}
         }
 
         // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
         let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
-        if let Place::Owned(owner) = &self.place {
+        if let RunLocation::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
 
@@ -108,7 +113,7 @@ impl RunRecord {
         Ok(journal)
     }
 
-    fn replace_events(&mut self, mut recorded: Records) {
+    fn replace_events(&mut self, mut recorded: JournalRecords) {
         (self.scheduler, self.summary, self.spent) = replay(self.plan(), &mut recorded, &self.options);
         self.recorded = recorded;
     }
@@ -191,7 +196,7 @@ impl RunRecord {
     }
 
     /// Returns the state that the journal describes.
-    pub fn state(&self) -> &State {
+    pub fn state(&self) -> &RunState {
         self.scheduler.state()
     }
 
@@ -215,7 +220,7 @@ impl RunRecord {
     }
 
     /// Returns the nodes that a user has left out, before the start of the run or later.
-    pub fn left_out(&self) -> Vec<String> {
+    pub fn excluded(&self) -> Vec<String> {
         let before = &self.stored.inventory.excluded;
         let later = self.state().excluded_nodes.iter().filter(|node| !before.contains(node));
         before.iter().chain(later).cloned().collect()
@@ -467,7 +472,7 @@ pub fn millis(time: Duration) -> u64 {
 /// Returns the state, the summary and the times after the events of a run, and completes the hints in them.
 fn replay(
     plan: &Plan,
-    recorded: &mut Records,
+    recorded: &mut JournalRecords,
     options: &GlobalOptions,
 ) -> (Scheduler, RunSummary, TimeSpent) {
     let mut spent = TimeSpent::default();

@@ -13,7 +13,7 @@ use crate::playbook::compile;
 use crate::record::run_record::RunRecord;
 
 /// A playbook without mistakes.
-pub(crate) struct Playbook {
+pub(crate) struct CheckedPlaybook {
     pub(crate) program: Program,
     pub(crate) sources: Sources,
 }
@@ -30,7 +30,7 @@ pub(crate) fn to_store(sources: &Sources, args: &RunOptions) -> Option<StoredPla
 }
 
 /// Returns the playbook of a run. For a run of kup 0.4.0 or older, its files must be on this machine and unchanged.
-pub(crate) fn read(saved: &RunRecord) -> Option<Playbook> {
+pub(crate) fn read(saved: &RunRecord) -> Option<CheckedPlaybook> {
     let checked = match &saved.stored.playbook {
         Some(stored) => check_any(&stored.root, &StoredFiles(stored), stdlib::PRELUDE),
         None => {
@@ -44,7 +44,7 @@ pub(crate) fn read(saved: &RunRecord) -> Option<Playbook> {
             checked
         }
     };
-    Some(Playbook { program: checked.program?, sources: checked.sources })
+    Some(CheckedPlaybook { program: checked.program?, sources: checked.sources })
 }
 
 /// Loads the stored texts, and the shipped modules of this kup.

@@ -6,13 +6,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use dsl::value::{Value, Version};
 use engine::checkpoint::rollout_wait;
+use engine::downtime::Downtime;
 use engine::event::Event;
 use engine::exceptions::KUP;
-use engine::harm::Harm;
 use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
 use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};
-use engine::scheduler::State;
+use engine::scheduler::RunState;
 use indexmap::{IndexMap, IndexSet};
 use runtime::credentials::mask_stdout;
 
@@ -25,7 +25,7 @@ pub struct RunSummary {
     /// The steps that have started or were skipped, in this order.
     pub steps: IndexMap<StepId, StepSummary>,
     /// The decisions of users, and the pauses of the run.
-    pub decisions: Vec<Decision>,
+    pub decisions: Vec<RecordedDecision>,
     /// The last add-on that a user has asked to roll back.
     step_rollback: Option<StepId>,
     /// The finished step that shows the failure of a canary soak, until the run resumes.
@@ -51,7 +51,7 @@ pub struct RunSummary {
     /// The workloads from which the drains of each node have taken pods.
     pub evicted: HashMap<String, BTreeSet<String>>,
     /// The measurements of the run.
-    pub harm: Harm,
+    pub downtime: Downtime,
     /// The differences that changes have caused on nodes, each with the first node that has shown it.
     pub differences: IndexMap<String, String>,
     /// The checks that node tests had to skip, each with its nodes.
@@ -68,7 +68,7 @@ pub struct RunSummary {
 
 /// A decision of a user, or a pause.
 #[derive(Debug)]
-pub struct Decision {
+pub struct RecordedDecision {
     /// The time since the start of the run, in milliseconds.
     pub at: u64,
     /// The word for the decision.
@@ -96,7 +96,7 @@ pub struct StepSummary {
     pub attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
     /// Its activities, oldest first.
-    pub periods: Vec<Period>,
+    pub periods: Vec<StepPeriod>,
     /// When the step started, if it is active. A retry does not change this.
     pub active_since: Option<u64>,
     /// The reason for its current wait, and when that began.
@@ -112,7 +112,7 @@ pub struct StepSummary {
 
 /// A period in which a step did one thing.
 #[derive(Debug)]
-pub struct Period {
+pub struct StepPeriod {
     /// The activity of the step.
     pub activity: Activity,
     /// The start, in milliseconds since the start of the run.
@@ -191,13 +191,13 @@ impl Attempt {
     }
 }
 
-impl Decision {
-    fn of(plan: &Plan, at: u64, event: &Event) -> Option<Decision> {
+impl RecordedDecision {
+    fn of(plan: &Plan, at: u64, event: &Event) -> Option<RecordedDecision> {
         let decision = |what, about: &str, by: &str, why: &str| {
             let about = about.to_string();
             let by = by.to_string();
             let why = why.to_string();
-            Some(Decision { at, what, about, by, why })
+            Some(RecordedDecision { at, what, about, by, why })
         };
         match event {
             Event::RunResumed { by, why } => decision("resumed", "", by, why),
@@ -215,7 +215,7 @@ impl Decision {
             Event::RetryAsked { step, by, why } => {
                 decision("retry requested", &plan.step(*step).key, by, why)
             }
-            Event::NodeLeftOut { node, by, why } => decision("excluded", node, by, why),
+            Event::NodeExcluded { node, by, why } => decision("excluded", node, by, why),
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
                 decision("accepted", finding, by, why)
             }
@@ -255,7 +255,7 @@ impl RunSummary {
     #[expect(clippy::too_many_lines, reason = "one arm for each event")]
     pub fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.end = at;
-        self.decisions.extend(Decision::of(plan, at, event));
+        self.decisions.extend(RecordedDecision::of(plan, at, event));
         self.note_cordon(plan, event);
         if let Event::NodeTested(tested) = event
             && tested.before.is_none()
@@ -267,7 +267,7 @@ impl RunSummary {
         {
             self.forget_failures_of_addon(plan, *step);
         }
-        self.harm.add(at, event);
+        self.downtime.add(at, event);
 
         match event {
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
@@ -382,7 +382,7 @@ impl RunSummary {
                 self.fail(*step, at, Attempt::LastUndo, failure);
                 self.end(*step, at, StepResult::NotUndone);
             }
-            Event::ApplicationsNoted(noted) => {
+            Event::WorkloadsNoted(noted) => {
                 let workloads = noted.before.iter().flat_map(|before| before.takes.keys().cloned());
                 self.evicted.entry(noted.node.clone()).or_default().extend(workloads);
             }
@@ -405,7 +405,7 @@ impl RunSummary {
             | Event::WorkBegan { .. }
             | Event::StepSlow { .. }
             | Event::DrainGaveWay { .. }
-            | Event::NodeLeftOut { .. }
+            | Event::NodeExcluded { .. }
             | Event::FindingAccepted(_)
             | Event::SettingsChanged(_)
             | Event::RunAborted { .. }
@@ -473,7 +473,7 @@ impl RunSummary {
         let Some(failed) = self.steps.get(&step).and_then(|step| step.failures.last()) else { return false };
 
         let is_blamed =
-            failed.failure.culprit.as_ref().is_some_and(|culprit| culprit.as_node() == Some(node));
+            failed.failure.root_cause.as_ref().is_some_and(|root_cause| root_cause.as_node() == Some(node));
         failed.attempt == Attempt::LastUndo && failed.is_current && is_blamed
     }
 
@@ -507,12 +507,12 @@ impl RunSummary {
 
     /// Returns the reason for the last pause.
     pub fn pause(&self) -> Option<&str> {
-        let is_pause = |decision: &&Decision| decision.about.is_empty() && decision.by.is_empty();
+        let is_pause = |decision: &&RecordedDecision| decision.about.is_empty() && decision.by.is_empty();
         self.decisions.iter().rev().find(is_pause).map(|decision| decision.why.as_str())
     }
 
     /// Returns the decisions of users about the whole run, starting with the last one.
-    pub fn decisions_about_run(&self) -> impl Iterator<Item = &Decision> {
+    pub fn decisions_about_run(&self) -> impl Iterator<Item = &RecordedDecision> {
         self.decisions.iter().rev().filter(|decision| decision.about.is_empty() && !decision.by.is_empty())
     }
 
@@ -581,7 +581,7 @@ impl FailedAttempt {
 
     /// Returns the hint. It is empty if it proposes to retry or skip the step, but the run cannot go forward any more. After a
     /// rollback has started, a user can still decide about a failed undo.
-    pub fn hint(&self, run: &State) -> &str {
+    pub fn hint(&self, run: &RunState) -> &str {
         let is_open = run.can_go_forward() || (run.rollback_started && self.attempt == Attempt::LastUndo);
         match !is_open && (self.proposes(&Remedy::RETRY) || self.proposes(&Remedy::SKIP)) {
             true => "",
@@ -597,12 +597,12 @@ impl StepSummary {
     }
 
     /// Returns the periods that the step spent on an activity.
-    pub fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &Period> {
+    pub fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &StepPeriod> {
         self.periods.iter().filter(move |period| period.activity == activity)
     }
 
     /// Returns whether a period ended with a failure, even if a later attempt succeeded.
-    pub fn failed_in(&self, period: &Period) -> bool {
+    pub fn failed_in(&self, period: &StepPeriod) -> bool {
         self.failures.iter().any(|failed| period.to == Some(failed.at))
     }
 
@@ -649,7 +649,7 @@ impl StepSummary {
     }
 
     fn begin_period(&mut self, from: u64, activity: Activity, reason: &str) {
-        self.periods.push(Period { activity, from, to: None, reason: reason.to_string() });
+        self.periods.push(StepPeriod { activity, from, to: None, reason: reason.to_string() });
     }
 
     /// Ends the last activity, and the wait that is part of it.

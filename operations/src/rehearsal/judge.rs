@@ -22,7 +22,7 @@ use super::branches::{self, Choice};
 use super::model::Model;
 use super::pass::{Pass, Stop, Way};
 use super::witness::is_own;
-use super::{Reason, shortened};
+use super::{StopReason, shortened};
 use crate::plan::laws;
 use crate::plan::planning::Planned;
 use crate::plan::review::{CommandsByStep, Rehearsed};
@@ -363,6 +363,6 @@ fn has_taken(pass: &Pass, choice: &Choice) -> bool {
 }
 
 /// Returns the end of a sentence with the place and the cause of a stop.
-fn described(Reason { text, node, .. }: &Reason) -> String {
+fn described(StopReason { text, node, .. }: &StopReason) -> String {
     if node.is_empty() { format!(": {text}") } else { format!(" on {node}: {text}") }
 }

@@ -44,12 +44,12 @@ use tokio::sync::{Notify, mpsc};
 pub use self::faults::choose;
 pub(crate) use self::judge::judge;
 pub(crate) use self::witness::Witness;
-use crate::Context;
+use crate::CommandContext;
 use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::laws;
-use crate::plan::planning::{Planned, Refusal};
+use crate::plan::planning::{PlanRefusal, Planned};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::run_record::SIMULATED;
@@ -88,7 +88,7 @@ pub struct Start {
 type Records = Vec<(u64, Event)>;
 
 /// How and why a run ended, and its duration in milliseconds.
-type Ended = (End, Reason, u64);
+type Ended = (End, StopReason, u64);
 
 /// The build of kup that is rehearsed. Tests rehearse broken ones.
 pub struct Build {
@@ -116,16 +116,16 @@ pub struct Rehearsal {
     /// How the run ended.
     pub end: End,
     /// Why the run did not reach its end.
-    pub reason: Reason,
+    pub reason: StopReason,
     /// The duration of the run, in milliseconds.
     pub time: u64,
     /// The laws that the run has broken, and the changes that it should have undone.
     pub broken: Vec<String>,
-    /// The moment in which an application had the fewest ready replicas.
+    /// The moment in which a workload had the fewest ready replicas.
     pub worst: Option<Shortage>,
-    /// The applications with several replicas that have lost their last ready one.
+    /// The workloads with several replicas that have lost their last ready one.
     pub outages: Vec<String>,
-    /// The lowest number of ready replicas of each application that has lacked some.
+    /// The lowest number of ready replicas of each workload that has lacked some.
     pub lowest: BTreeMap<String, u64>,
 }
 
@@ -165,7 +165,7 @@ pub enum End {
 
 /// Why a run did not reach its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reason {
+pub struct StopReason {
     /// The whole text.
     pub text: String,
     /// The text without the causes at its end.
@@ -174,14 +174,14 @@ pub struct Reason {
     pub node: String,
 }
 
-impl Reason {
+impl StopReason {
     /// Creates a reason without a node and without causes.
-    pub fn new(text: impl Into<String>) -> Reason {
+    pub fn new(text: impl Into<String>) -> StopReason {
         let text = text.into();
-        Reason { short: text.clone(), text, node: String::new() }
+        StopReason { short: text.clone(), text, node: String::new() }
     }
 
-    fn of_step(plan: &Plan, id: StepId, failure: &Failure) -> Reason {
+    fn of_step(plan: &Plan, id: StepId, failure: &Failure) -> StopReason {
         let step = plan.step(id);
         let reason =
             failure.findings.first().map_or_else(|| failure.reason(), |first| first.message().into());
@@ -192,16 +192,16 @@ impl Reason {
         let short =
             format!("{}: {}", step.action, if reason.starts_with(&timeout) { &timeout } else { first });
         let node = step.node.clone().unwrap_or_default();
-        Reason { text: format!("{}: {reason}", step.action), short, node }
+        StopReason { text: format!("{}: {reason}", step.action), short, node }
     }
 }
 
 /// Returns why kup would not start a run, or `None` if it would.
-pub fn obstacle(planned: &Planned) -> Option<Reason> {
+pub fn obstacle(planned: &Planned) -> Option<StopReason> {
     let Planned { plan, failed, violations, .. } = planned;
-    let check = failed.blockers.first().map(|(id, failure)| Reason::of_step(plan, *id, failure));
+    let check = failed.blockers.first().map(|(id, failure)| StopReason::of_step(plan, *id, failure));
     let law = violations.iter().find(|violation| laws::forbids_run(violation.law));
-    check.or_else(|| law.map(|violation| Reason::new(violation.text.as_str())))
+    check.or_else(|| law.map(|violation| StopReason::new(violation.text.as_str())))
 }
 
 impl Rehearsals<'_> {
@@ -220,7 +220,7 @@ impl Rehearsals<'_> {
             seed,
             faults: faults.clone(),
             end: End::Stuck,
-            reason: Reason::new("kup crashed; see the message above"),
+            reason: StopReason::new("kup crashed; see the message above"),
             time: 0,
             broken: Vec::new(),
             worst: None,
@@ -230,7 +230,7 @@ impl Rehearsals<'_> {
     }
 
     /// Starts a cluster, and makes the plan for it.
-    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, Refusal>) {
+    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, PlanRefusal>) {
         let runtime = sim::runtime_without_io();
         let (cluster, availability, planned) = runtime.block_on(async {
             let cluster = self.simulation.cluster(seed, faults.clone());
@@ -242,7 +242,7 @@ impl Rehearsals<'_> {
     }
 
     /// Reviews the plan of a started cluster.
-    pub fn review(&self, cx: &Context, start: &Start, planned: Planned) -> PlanReview {
+    pub fn review(&self, cx: &CommandContext, start: &Start, planned: Planned) -> PlanReview {
         // Earlier runs on real machines show how long this one will take on them.
         let durations =
             Durations::of_last_run(cx, &RunOptions { sim: None, ..self.request.args.clone() }, "");
@@ -250,7 +250,7 @@ impl Rehearsals<'_> {
     }
 
     /// Runs the plan unless it is refused or blocked, and judges the run.
-    fn finish(&self, start: Start, runnable: Result<Planned, Reason>) -> Rehearsal {
+    fn finish(&self, start: Start, runnable: Result<Planned, StopReason>) -> Rehearsal {
         let Start { seed, faults, cluster, availability, runtime } = start;
         runtime.block_on(async move {
             let mut broken = Vec::new();
@@ -301,7 +301,7 @@ impl Build {
 
         // Follow the events, to know when and why the run has stopped.
         let mut time = 0;
-        let mut reason = Reason::default();
+        let mut reason = StopReason::default();
         let mut is_stopping = false;
         let mut read = |at: u64, event: &Event| {
             time = at;
@@ -309,11 +309,11 @@ impl Build {
             match event {
                 // The last failure before the run stops is the one that stops it.
                 Event::StepFailed { step, failure, .. } if !is_stopping => {
-                    reason = Reason::of_step(&plan, *step, failure);
+                    reason = StopReason::of_step(&plan, *step, failure);
                 }
                 Event::Stopping { .. } => is_stopping = true,
                 Event::RunPaused { reason: why } if reason.text.is_empty() => {
-                    reason = Reason::new(why.as_str());
+                    reason = StopReason::new(why.as_str());
                 }
                 _ => {}
             }
@@ -324,12 +324,12 @@ impl Build {
         witness.settle().await;
 
         let end = match ended {
-            Ok(Ok(Outcome::Done)) => return (End::Finished, Reason::default(), time),
+            Ok(Ok(Outcome::Done)) => return (End::Finished, StopReason::default(), time),
             Ok(Ok(Outcome::Paused)) => End::Paused,
             Ok(Ok(Outcome::Compensated)) => End::RolledBack,
             Ok(Ok(Outcome::Failed)) => End::Failed,
-            Ok(Err(error)) => return (End::Stuck, Reason::new(error.to_string()), time),
-            Err(_) => return (End::Stuck, Reason::new("the run did not finish within eight days"), time),
+            Ok(Err(error)) => return (End::Stuck, StopReason::new(error.to_string()), time),
+            Err(_) => return (End::Stuck, StopReason::new("the run did not finish within eight days"), time),
         };
         (end, reason, time)
     }
@@ -418,14 +418,14 @@ fn only_input(is_rollback: bool) -> mpsc::Receiver<Input> {
 }
 
 /// Returns the messages that say why there is no plan.
-fn messages(refusal: Refusal) -> Vec<String> {
+fn messages(refusal: PlanRefusal) -> Vec<String> {
     match refusal {
-        Refusal::Inventory(error) => vec![error.to_string()],
-        Refusal::Usage { message, .. } => vec![message],
-        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
-        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
-        Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
-        Refusal::Repository { cause, .. } => vec![cause.clone()],
+        PlanRefusal::Inventory(error) => vec![error.to_string()],
+        PlanRefusal::Usage { message, .. } => vec![message],
+        PlanRefusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+        PlanRefusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
+        PlanRefusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
+        PlanRefusal::Repository { cause, .. } => vec![cause.clone()],
     }
 }
 
@@ -438,9 +438,9 @@ fn shortened(texts: impl IntoIterator<Item = String>, shown: usize) -> Vec<Strin
 }
 
 /// Returns why there is no plan.
-pub(crate) fn of_refusal(refusal: Refusal) -> Reason {
+pub(crate) fn of_refusal(refusal: PlanRefusal) -> StopReason {
     // The other lines are hints.
-    Reason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
+    StopReason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
 }
 
 /// Rehearses with each seed, on all processors. Returns the results in the order of the seeds.

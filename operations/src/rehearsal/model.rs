@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::program::{Effect, Program};
 use dsl::span::Span;
 use dsl::value::{Secret, Value};
@@ -173,9 +173,9 @@ impl<'p> Model<'p> {
 
     /// Returns whether the model has the node of a step.
     pub(super) fn has(&self, step: &Step) -> bool {
-        let is_left_out =
+        let is_excluded =
             |node| self.real.inventory.nodes.contains_key(node) && !self.inventory.nodes.contains_key(node);
-        !step.node.as_ref().is_some_and(is_left_out)
+        !step.node.as_ref().is_some_and(is_excluded)
     }
 
     /// Returns whether the API servers have different minor versions. Those of the model all have the oldest one.
@@ -197,11 +197,11 @@ impl<'p> Model<'p> {
     pub(super) fn notes(&self) -> Vec<String> {
         let some = count_workers(&self.inventory);
         let all = count_workers(&self.real.inventory);
-        let left_out = match some {
+        let excluded = match some {
             MAX_WORKERS => "the rest have different steps or versions",
             _ => "the rest have the same steps and versions",
         };
-        let fewer = format!("the plan was rehearsed with {some} of {all} workers; {left_out}");
+        let fewer = format!("the plan was rehearsed with {some} of {all} workers; {excluded}");
         let mixed =
             "the rehearsal did not check version skew, because the API servers run different versions";
         let notes = [(some < all).then_some(fewer), self.has_mixed_servers().then(|| mixed.to_string())];
@@ -261,7 +261,7 @@ impl<'p> Model<'p> {
         for (id, probe) in driver::probe(&Arc::new(plan.clone()), actions, session).await {
             let step = &mut plan.steps[id.0 as usize];
             if matches!(probe, Ok(Check::Done(_))) && with_work.contains(step.key.as_str()) {
-                step.set_arg(Role::Guard, Value::None);
+                step.set_arg(ArgumentRole::Guard, Value::None);
             }
         }
     }
@@ -312,7 +312,7 @@ impl<'p> Model<'p> {
         // The rehearsal continues after a question to a program of the user.
         let questions = plan.steps.iter().filter(|step| step.effect == Effect::Reads);
         world.trusted_probes =
-            questions.filter_map(|step| step.text_arg(Role::Command)).map(str::to_string).collect();
+            questions.filter_map(|step| step.text_arg(ArgumentRole::Command)).map(str::to_string).collect();
         let paths = plan.steps.iter().filter_map(Step::written_file);
         let folders: BTreeSet<String> =
             paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_string())).collect();
@@ -325,10 +325,10 @@ impl<'p> Model<'p> {
 /// Replaces the arguments of a step that name something which only the real nodes have.
 fn fit_to_simulated_nodes(step: &mut Step) {
     // The preflight checks the folder of kubeadm's patches on the real nodes.
-    step.set_arg(Role::Patches, Value::None);
+    step.set_arg(ArgumentRole::Patches, Value::None);
 
-    if let Some(package) = step.text_arg(Role::RuntimePackage) {
-        step.set_arg(Role::RuntimePackage, Value::Text(simulated_package(package).to_string()));
+    if let Some(package) = step.text_arg(ArgumentRole::RuntimePackage) {
+        step.set_arg(ArgumentRole::RuntimePackage, Value::Text(simulated_package(package).to_string()));
     }
 }
 

@@ -8,10 +8,10 @@ use dsl::value::Value;
 use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
-use engine::plan::effects::{Answer, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
 use engine::problem::Failure;
-use engine::sent::Sent;
+use engine::sent_commands::Sent;
 use sim::Cluster;
 use sim::node::{Gap, GapCause, needs_repair};
 use sim::world::lock;
@@ -20,7 +20,7 @@ use super::assumptions::{Assumptions, Damage};
 use super::branches::Choice;
 use super::model::Model;
 use super::witness::Witness;
-use super::{Build, End, Reason};
+use super::{Build, End, StopReason};
 
 /// Which run to rehearse.
 #[derive(Clone, Copy)]
@@ -49,7 +49,7 @@ pub(super) struct Pass {
     pub(super) violations: Vec<Violation>,
     pub(super) stop: Option<Stop>,
     /// Why the run did not reach its end.
-    pub(super) reason: Reason,
+    pub(super) reason: StopReason,
     pub(super) is_finished: bool,
     /// The sides of the `when` blocks that the run has taken.
     pub(super) decided: Choice,
@@ -99,7 +99,7 @@ impl Pass {
                 choose(&mut plan, choice);
             }
             if way.rolls_back {
-                pause_at_end_of_way_back(&mut plan, &mut approvals);
+                pause_at_point_of_no_return(&mut plan, &mut approvals);
             }
             let plan = Arc::new(plan);
 
@@ -129,7 +129,8 @@ impl Pass {
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
                 !step.allows(Law::DrainFirst)
-                    && runtime::local_files::effects(step, &playbook_dir).does(Change::Reboot) == Answer::Yes
+                    && runtime::local_files::effects(step, &playbook_dir).does(HostChange::Reboot)
+                        == Certainty::Yes
             });
 
             trace.completed_changes.retain(|id| !witness.claims.assumed.contains(id));
@@ -230,7 +231,7 @@ fn choose(plan: &mut Plan, choice: &Choice) {
 }
 
 /// Lets the run wait before each step without an undo, because no rollback is possible after it.
-fn pause_at_end_of_way_back(plan: &mut Plan, given: &mut Vec<Gate>) {
+fn pause_at_point_of_no_return(plan: &mut Plan, given: &mut Vec<Gate>) {
     for (id, step) in plan.ids().zip(&plan.steps) {
         if step.changes() && matches!(step.undo, Undo::OneWay(_)) && !step.allows(Law::UndoOrSaySo) {
             plan.approvals.insert(Gate::Step(id), String::new());

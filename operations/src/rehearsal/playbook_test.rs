@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::playbook_test::{
-    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, RunOutcome, SelectedArgument, StepOutcome,
-    StepSelector, Test, is_http_request,
+    Expectation, ExpectedCondition, ExpectedMessage, RunOutcome, SelectedArgument, StepOutcome, StepSelector,
+    Test, TestAnswer, TestJoin, TestLeave, is_http_request,
 };
 use dsl::source::Sources;
 use dsl::span::Span;
@@ -15,7 +15,7 @@ use dsl::value::Value;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
 use engine::params::Origin;
-use engine::plan::{self, Hook, Plan, Step, StepId};
+use engine::plan::{self, Plan, PlanHook, Step, StepId};
 use engine::problem::Failure;
 use runtime::session::Session;
 use sim::Cluster;
@@ -27,13 +27,13 @@ use crate::options::sim::with_path;
 use crate::plan::estimate::Durations;
 use crate::plan::failed_checks::FailedChecks;
 use crate::plan::laws;
-use crate::plan::planning::{Planned, Refusal};
-use crate::plan::reasons::Reason;
+use crate::plan::planning::{PlanRefusal, Planned};
+use crate::plan::reasons::VerdictReason;
 use crate::plan::request::RunRequest;
 use crate::rehearsal::{Build, Witness, messages, shortened};
 use crate::review::review;
 use crate::wording::count;
-use crate::{Context, Error, Result};
+use crate::{CommandContext, Error, Result};
 
 /// The result of a test.
 #[derive(Default)]
@@ -69,9 +69,10 @@ pub(crate) fn simulation(file: &Path, test: &Test) -> Result<Simulation> {
 }
 
 /// Runs a test of a file. An error means that its cluster or its faults are invalid.
-pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Result<TestRun> {
+pub fn run_test(cx: &CommandContext, file: &Path, sources: &Sources, test: &Test) -> Result<TestRun> {
     let simulation = simulation(file, test)?;
-    let is_refusal = |e: &Expectation| matches!(e.condition, Condition::RunOutcome(RunOutcome::Refused, _));
+    let is_refusal =
+        |e: &Expectation| matches!(e.condition, ExpectedCondition::RunOutcome(RunOutcome::Refused, _));
     let mut result = TestRun {
         expects_refusal: test.expected.iter().any(is_refusal),
         joining: test.joins.iter().map(|join| join.node.clone()).collect(),
@@ -104,14 +105,17 @@ pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Re
     if result.outcome != Some(RunOutcome::Refused) {
         result
             .warnings
-            .extend(review.iter().flat_map(|review| &review.verdict.blockers).map(Reason::refusal));
+            .extend(review.iter().flat_map(|review| &review.verdict.blockers).map(VerdictReason::refusal));
     }
     Ok(result)
 }
 
 /// Returns whether the plan is enough to judge a condition.
-fn is_about_plan(condition: &Condition) -> bool {
-    matches!(condition, Condition::Plan(..) | Condition::Planned(_) | Condition::NoStep(_, None))
+fn is_about_plan(condition: &ExpectedCondition) -> bool {
+    matches!(
+        condition,
+        ExpectedCondition::Plan(..) | ExpectedCondition::Planned(_) | ExpectedCondition::NoStep(_, None)
+    )
 }
 
 /// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
@@ -127,8 +131,8 @@ fn playbook_dir(path: &str) -> PathBuf {
     folder.unwrap_or(Path::new(".")).to_path_buf()
 }
 
-fn answers(test: &Test) -> Vec<sim::Answer> {
-    let answer = |answer: &Answer| sim::Answer {
+fn answers(test: &Test) -> Vec<sim::CommandAnswer> {
+    let answer = |answer: &TestAnswer| sim::CommandAnswer {
         line: answer.line.clone(),
         node: answer.node.clone(),
         output: answer.output.clone(),
@@ -139,7 +143,7 @@ fn answers(test: &Test) -> Vec<sim::Answer> {
 }
 
 fn joins(test: &Test) -> Vec<sim::Join> {
-    let join = |join: &Join| sim::Join {
+    let join = |join: &TestJoin| sim::Join {
         node: join.node.clone(),
         pool: join.pool.clone(),
         version: join.version.as_ref().map(ToString::to_string),
@@ -149,8 +153,10 @@ fn joins(test: &Test) -> Vec<sim::Join> {
 }
 
 fn leaves(test: &Test) -> Vec<sim::Leave> {
-    let leave =
-        |leave: &Leave| sim::Leave { node: leave.node.clone(), after: Duration::from_millis(leave.after) };
+    let leave = |leave: &TestLeave| sim::Leave {
+        node: leave.node.clone(),
+        after: Duration::from_millis(leave.after),
+    };
     test.leaves.iter().map(leave).collect()
 }
 
@@ -165,7 +171,7 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
 /// Returns whether a test expects a failure with this message.
 fn is_expected(test: &Test, failure: &str) -> bool {
     test.expected.iter().any(|expected| match &expected.condition {
-        Condition::Failure(text) | Condition::RunOutcome(_, ExpectedMessage::Text(text)) => {
+        ExpectedCondition::Failure(text) | ExpectedCondition::RunOutcome(_, ExpectedMessage::Text(text)) => {
             failure.contains(text)
         }
         _ => false,
@@ -187,9 +193,9 @@ fn step_name(plan: &Plan, id: StepId) -> String {
 
 impl TestRun {
     /// Records why there is no plan.
-    fn refuse(&mut self, refusal: Refusal) {
+    fn refuse(&mut self, refusal: PlanRefusal) {
         self.outcome = Some(RunOutcome::Refused);
-        if let Refusal::Playbook(found) = &refusal {
+        if let PlanRefusal::Playbook(found) = &refusal {
             self.codes = found.iter().map(|d| d.code).collect();
         }
         self.messages = messages(refusal);
@@ -337,25 +343,29 @@ impl TestRun {
         }
 
         match &expected.condition {
-            Condition::Plan(text, _) => match self.plan_text() {
+            ExpectedCondition::Plan(text, _) => match self.plan_text() {
                 Some(shown) if shown.trim_end() == text.trim_end() => None,
                 Some(shown) => {
                     Some(format!("the plan differs:\n{}", diff(text.trim_end(), shown.trim_end())))
                 }
                 None => Some(self.summary()),
             },
-            Condition::Changes(wanted) => {
+            ExpectedCondition::Changes(wanted) => {
                 let changed = |e: &&Event| matches!(e, Event::StepDone { changed: true, .. });
                 let changes = self.events.iter().filter(changed).count();
                 (changes as u64 != *wanted)
                     .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
             }
-            Condition::Failure(text) if self.failures.iter().any(|failure| failure.contains(text)) => None,
-            Condition::Failure(_) if self.failures.is_empty() => {
+            ExpectedCondition::Failure(text)
+                if self.failures.iter().any(|failure| failure.contains(text)) =>
+            {
+                None
+            }
+            ExpectedCondition::Failure(_) if self.failures.is_empty() => {
                 Some(format!("nothing failed; {}", self.summary()))
             }
-            Condition::Failure(_) => Some(self.failures.join("\n")),
-            Condition::RunOutcome(end, message) => {
+            ExpectedCondition::Failure(_) => Some(self.failures.join("\n")),
+            ExpectedCondition::RunOutcome(end, message) => {
                 let has_message = match message {
                     ExpectedMessage::Anything => true,
                     ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
@@ -366,9 +376,9 @@ impl TestRun {
                 };
                 (self.outcome != Some(*end) || !has_message).then(|| self.summary())
             }
-            Condition::Planned(steps) => self.require(steps).err(),
-            Condition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
-            Condition::StepOutcome(steps, outcome) => match self.require(steps) {
+            ExpectedCondition::Planned(steps) => self.require(steps).err(),
+            ExpectedCondition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
+            ExpectedCondition::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(no_such_step) => Some(no_such_step),
                 Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
@@ -377,7 +387,7 @@ impl TestRun {
                     Some(format!("{name} {outcome}; {}", self.summary()))
                 }
             },
-            Condition::Before(first, second) => self.order_violation(first, second),
+            ExpectedCondition::Before(first, second) => self.order_violation(first, second),
         }
     }
 
@@ -445,7 +455,7 @@ impl TestRun {
                 _ => None,
             });
             let has_verb =
-                |hook: &&Hook| hook.steps.iter().any(|step| unnumbered(&step.action) == steps.verb);
+                |hook: &&PlanHook| hook.steps.iter().any(|step| unnumbered(&step.action) == steps.verb);
             let hook = started.find(has_verb).filter(|_| steps.args.is_empty() && steps.node.is_none())?;
             return Some(format!("`on {}` ran it, but tests cannot see steps in hooks", hook.text));
         }
@@ -591,7 +601,7 @@ pub fn cause_of_error(file: &Path, test: &Test, error: &Error) -> Span {
 
 /// Returns the replacement for an expected plan, with its quotes and indentation.
 pub fn new_plan(run: &TestRun, expected: &Expectation) -> Option<(Span, String)> {
-    let Condition::Plan(_, span) = &expected.condition else { return None };
+    let ExpectedCondition::Plan(_, span) = &expected.condition else { return None };
     // A `"""` in the plan would end the string, because such strings have no escapes.
     let plan = run.plan_text().filter(|plan| !plan.contains("\"\"\""))?;
     let line = |l: &str| if l.is_empty() { "\n".to_string() } else { format!("    {l}\n") };

@@ -6,13 +6,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::Event;
 use engine::law::Law;
 use engine::plan::{Plan, StepId};
 use runtime::action::Actions;
 use sim::world::lock;
-use sim::{Baseline, Breach, Cluster, Observer};
+use sim::{Breach, Cluster, Observer, ObserverBaseline};
 
 use super::claims::Claims;
 
@@ -26,19 +26,19 @@ pub(super) const VERSION_LAWS: [Law; 3] = [Law::ControlPlaneFirst, Law::NoSkew, 
 pub(crate) struct Witness {
     pub(super) cluster: Cluster,
     observer: Observer,
-    baseline: Baseline,
+    baseline: ObserverBaseline,
     pub(super) plan: Arc<Plan>,
     actions: Actions,
     pub(super) claims: Claims,
     /// The changes of the run, in order.
-    changes: Vec<Change>,
+    changes: Vec<StartedChange>,
     /// The laws that the observers cannot judge in this run.
     pub(super) unknown_laws: HashSet<Law>,
 }
 
 /// The start of a step that changes something, or of its undo.
 #[derive(Clone, Copy)]
-struct Change {
+struct StartedChange {
     at: Duration,
     step: StepId,
     is_undo: bool,
@@ -54,11 +54,11 @@ impl Witness {
     /// cluster.
     pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> Witness {
         // A restore needs all members of etcd to be down, and it may come only after a pause.
-        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
+        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
         let mut witness = Witness {
             cluster: cluster.clone(),
             observer: Observer::default(),
-            baseline: Baseline::of(cluster),
+            baseline: ObserverBaseline::of(cluster),
             plan: plan.clone(),
             actions: crate::library::actions(),
             claims: Claims::new(plan),
@@ -89,7 +89,7 @@ impl Witness {
             && self.plan.step(step).changes()
         {
             let is_undo = matches!(event, Event::UndoStarted { .. });
-            self.changes.push(Change { at: lock(&self.cluster.world).now(), step, is_undo });
+            self.changes.push(StartedChange { at: lock(&self.cluster.world).now(), step, is_undo });
         }
     }
 

@@ -13,11 +13,11 @@ use runtime::journal::RunDir;
 use crate::environment::simulation::runs_on_cluster;
 use crate::files::atomic_write;
 use crate::record::run_record::RunRecord;
-use crate::{Context, Error, Exit, Notice, Result, one_line};
+use crate::{CommandContext, Error, Exit, Notice, Result, one_line};
 
 /// Removes the oldest runs that are over. The latest `keep` of them are kept. Returns the folder and the title of each
 /// removed run.
-pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
+pub fn prune(cx: &CommandContext, keep: usize) -> Result<Vec<(RunDir, String)>> {
     let store = cx.store()?;
     let mut over = Vec::new();
     let mut unused = Vec::new();
@@ -60,7 +60,7 @@ fn is_old(folder: &Path) -> bool {
 }
 
 /// Exports a run to a file.
-pub fn pack(cx: &Context, run: &str, file: &Path) -> Result<RunRecord> {
+pub fn pack(cx: &CommandContext, run: &str, file: &Path) -> Result<RunRecord> {
     let saved = RunRecord::open(cx, Some(run))?;
     let name = saved.id();
     if saved.is_alive() {
@@ -125,7 +125,7 @@ fn has_credential(name: &str, value: &Value) -> bool {
 }
 
 /// Imports a run from a file.
-pub fn unpack(cx: &Context, file: &Path) -> Result<RunRecord> {
+pub fn unpack(cx: &CommandContext, file: &Path) -> Result<RunRecord> {
     let store = cx.store()?;
     let packed =
         runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;

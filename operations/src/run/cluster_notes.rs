@@ -7,11 +7,11 @@ use runtime::failed_read::OrLog;
 use runtime::lock::{Lock, notes};
 use runtime::port::Ports;
 
-use crate::Context;
+use crate::CommandContext;
 use crate::record::cluster_identity;
 use crate::record::later_runs::ChangingRun;
-use crate::record::place::{Place, store_of};
 use crate::record::remote_runs::read;
+use crate::record::run_location::{RunLocation, store_of};
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 
@@ -56,7 +56,7 @@ fn changes(
 
 /// Adds the notes on its cluster to the record of a real run that could continue or go back. Without an answer, the journals on
 /// this machine are the only source; a command that changes something asks again.
-pub fn add_to(cx: &Context, saved: &mut RunRecord) {
+pub fn add_to(cx: &CommandContext, saved: &mut RunRecord) {
     if !saved.is_over() && !saved.is_alive() {
         saved.notes_on_cluster =
             with_cluster(cx, saved, async |ports| read(&ports).await).unwrap_or_default();
@@ -65,7 +65,7 @@ pub fn add_to(cx: &Context, saved: &mut RunRecord) {
 
 /// Tells other machines that an aborted run is no longer open, and releases its lock if it was killed. No other run edits its
 /// note, so this needs no lock.
-pub fn close(cx: &Context, saved: &RunRecord) {
+pub fn close(cx: &CommandContext, saved: &RunRecord) {
     with_cluster(cx, saved, async |ports| {
         let mut closed = BTreeMap::new();
         for mut note in read(&ports).await? {
@@ -77,7 +77,7 @@ pub fn close(cx: &Context, saved: &RunRecord) {
         notes::write(&ports, closed).await?;
 
         let Some(root) = store_of(&saved.folder) else { return Ok(()) };
-        let owns_run = matches!(saved.place, Place::Owned(_));
+        let owns_run = matches!(saved.place, RunLocation::Owned(_));
         let released =
             Lock::release_abandoned(&ports, root, &saved.stored.inventory.cluster, saved.id(), owns_run);
         released.await.map_err(|error| error.to_string())
@@ -86,7 +86,7 @@ pub fn close(cx: &Context, saved: &RunRecord) {
 
 /// Sends requests to the cluster of a real run. Returns `None` if it does not answer in time.
 pub(super) fn with_cluster<T>(
-    cx: &Context,
+    cx: &CommandContext,
     saved: &RunRecord,
     ask: impl AsyncFnOnce(Ports) -> Result<T, String>,
 ) -> Option<T> {

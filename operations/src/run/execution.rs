@@ -20,27 +20,27 @@ use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::later_runs::ChangingRun;
-use crate::record::place::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::rehearsal::Witness;
-use crate::run::followers::Followers;
-use crate::run::launch::Claim;
+use crate::run::caller::{Attendance, RunCaller};
+use crate::run::event_subscribers::Followers;
+use crate::run::launch::LockClaim;
 use crate::run::notify::Notify;
-use crate::run::operator::{Attendance, Operator};
 use crate::run::{cluster_notes, rollback_goal};
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 /// A new or a saved run that is ready to be executed.
 pub(super) struct Execution<'a> {
-    pub(super) cx: &'a Context,
-    pub(super) operator: &'a dyn Operator,
+    pub(super) cx: &'a CommandContext,
+    pub(super) operator: &'a dyn RunCaller,
     pub(super) environment: &'a Environment,
     /// The record of the run, which gets each new event.
     pub(super) saved: RunRecord,
     pub(super) session: Session,
     /// The journal, open at its end.
     pub(super) journal: Journal,
-    pub(super) claim: Claim,
+    pub(super) claim: LockClaim,
 }
 
 /// Everything that reads the events of a run.
@@ -214,7 +214,7 @@ impl Execution<'_> {
         // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
         self.note_pauses(&mut scheduler);
-        if self.claim == (Claim::Key { stays: true }) {
+        if self.claim == (LockClaim::Key { stays: true }) {
             scheduler.set_staying();
         }
         if readers.attendance.gives_approvals() {
@@ -223,7 +223,7 @@ impl Execution<'_> {
 
         let plan = scheduler.plan().clone();
         let actions =
-            readers.followers.actions().measuring_harm().logging_commands(readers.command_log.clone());
+            readers.followers.actions().measuring_downtime().logging_commands(readers.command_log.clone());
         let time_of = self.journal.times();
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that
@@ -250,7 +250,7 @@ impl Execution<'_> {
     fn is_rollback(&self, inputs: &[Input]) -> bool {
         // The exit code of a run with a key says whether its playbook has done its work.
         let continues_rollback = self.saved.state().goes_back()
-            && !matches!(self.claim, Claim::Key { .. })
+            && !matches!(self.claim, LockClaim::Key { .. })
             && !self.saved.summary().has_failed();
         continues_rollback || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }))
     }
@@ -259,7 +259,7 @@ impl Execution<'_> {
     fn listen(&self, inputs: &mpsc::Sender<Input>, has_stopped: &Arc<AtomicBool>) -> Option<Control> {
         let control = control_socket::listen(&self.saved, inputs.clone(), false)
             .inspect_err(|why| self.cx.report(Notice::NoSocketForRun { why }));
-        if let Place::Owned(owner) = &self.saved.place {
+        if let RunLocation::Owned(owner) = &self.saved.place {
             owner.listen(self.saved.scheduler().plan().clone(), inputs.clone(), false, has_stopped.clone());
             // An earlier process of the run may still work, and not know that this one has taken over.
             self.session.ports.shells.refuse_earlier(self.saved.id(), owner.number());
@@ -276,19 +276,21 @@ impl Execution<'_> {
         };
         let exit = match self.saved.place {
             // Another process has taken over the run.
-            Place::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
+            RunLocation::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
             // The next process continues the run.
-            Place::Owned(_) => Exit::Paused,
+            RunLocation::Owned(_) => Exit::Paused,
             // The run may have made changes before the disk failed, so exit code 8 would be wrong.
-            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) if has_begun => Exit::Failed,
-            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => Exit::Environment,
+            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) if has_begun => {
+                Exit::Failed
+            }
+            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) => Exit::Environment,
         };
         Error { exit, ..error }
     }
 }
 
 /// Starts no new steps after another process has taken the lock, because two runs must not change the same cluster.
-async fn guard_lock(cx: &Context, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
+async fn guard_lock(cx: &CommandContext, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
     let by = lock.taken().await;
     cx.report(Notice::LockLost { to: &by });
     let _ = inputs.send(Input::Pause { cause: StopCause::Lock, by, why: String::new() }).await;

@@ -8,7 +8,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::driver;
-use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
+use runtime::journal::{Journal, JournalHeader, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
 use runtime::logs;
 use runtime::port::Ports;
@@ -25,24 +25,24 @@ use crate::plan::review::PlanReview;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::{Direction, LaterRuns};
-use crate::record::place::Place;
 use crate::record::remote_runs;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::record::stored_playbook;
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
+use crate::run::caller::RunCaller;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
-use crate::run::operator::Operator;
 use crate::run::{checkout, downgrades, rollback_goal};
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
 #[runtime::boxed(?Send)]
 pub async fn start(
-    cx: &Context,
-    operator: &dyn Operator,
+    cx: &CommandContext,
+    operator: &dyn RunCaller,
     request: &RunRequest,
     review: PlanReview,
     key: Option<&RunKey>,
@@ -98,7 +98,7 @@ pub async fn start(
 
     let session = with_named_requests(Session { run_id: environment.enter(&saved)?, ..session }, &saved);
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    let claim = key.map_or(Claim::Own, RunKey::claim);
+    let claim = key.map_or(LockClaim::Own, RunKey::claim);
     let ended = Execution { cx, operator, environment, saved, session, journal, claim }
         .run(lock, inputs, notify)
         .await;
@@ -118,14 +118,14 @@ fn with_named_requests(mut session: Session, saved: &RunRecord) -> Session {
 
 /// Returns the first line of the journal of a run that starts `now`.
 fn header(
-    cx: &Context,
+    cx: &CommandContext,
     environment: &Environment,
     session: &Session,
     id: &str,
     stored: &StoredPlan,
     name: ClusterName,
     now: Duration,
-) -> Header {
+) -> JournalHeader {
     let who = who();
     // Only the names of the options for the access to the cluster are recorded, not their values.
     let options = if environment.is_real() {
@@ -134,7 +134,7 @@ fn header(
         Vec::new()
     };
 
-    Header {
+    JournalHeader {
         run: id.to_string(),
         cluster: session.inventory.cluster.clone(),
         host: environment.name(&who.host),
@@ -165,11 +165,11 @@ async fn must_have_secrets(secrets: &Secrets, plan: &Plan, environment: &Environ
 
 /// Writes the files of a new run, and starts its journal.
 fn begin(
-    cx: &Context,
+    cx: &CommandContext,
     environment: &Environment,
     args: &RunOptions,
     folder: &RunDir,
-    header: &Header,
+    header: &JournalHeader,
     stored: StoredPlan,
     key: Option<&RunKey>,
 ) -> Result<(RunRecord, Journal)> {
@@ -199,7 +199,7 @@ fn begin(
 /// Takes the lock of a cluster for a run. `dir` is the store for real machines. A simulated cluster has its own
 /// lock, so this one is in the folder of the run.
 async fn take_lock(
-    cx: &Context,
+    cx: &CommandContext,
     ports: &Ports,
     dir: &Path,
     cluster: &str,
@@ -224,7 +224,7 @@ fn random(now: Duration) -> u64 {
 
 /// How a saved run gets the lock of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub enum LockClaim {
     /// The lock is free, or this run already holds it on this machine.
     Own,
     /// The key of the run belongs to this process, so the run has no other one.
@@ -240,45 +240,47 @@ pub enum Claim {
     },
 }
 
-impl Claim {
+impl LockClaim {
     /// Returns what a run in this place does if another process has the lock.
-    fn on_conflict(&self, place: &Place) -> OnConflict {
+    fn on_conflict(&self, place: &RunLocation) -> OnConflict {
         match self {
-            Claim::Own => OnConflict::Fail,
+            LockClaim::Own => OnConflict::Fail,
             // Its earlier processes can no longer write the journal, so they cannot start anything new.
-            Claim::Key { .. } if matches!(place, Place::Owned(_)) => OnConflict::TakeOwn,
-            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
-            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
+            LockClaim::Key { .. } if matches!(place, RunLocation::Owned(_)) => OnConflict::TakeOwn,
+            LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => OnConflict::Wait,
+            LockClaim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
         }
     }
 
     /// Returns the reason that the journal gives for a lock that was taken from another process.
     fn reason_for_takeover(&self) -> &str {
         match self {
-            Claim::TakeOver { force: Some(why) } => why,
-            Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
+            LockClaim::TakeOver { force: Some(why) } => why,
+            LockClaim::Own | LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => {
+                "its lease had expired"
+            }
         }
     }
 }
 
 /// Continues a saved run with these inputs for its scheduler.
 pub fn resume(
-    cx: &Context,
-    operator: &dyn Operator,
+    cx: &CommandContext,
+    operator: &dyn RunCaller,
     saved: RunRecord,
     inputs: Vec<Input>,
-    claim: Claim,
+    claim: LockClaim,
 ) -> Result<Exit> {
     resume_if_reachable(cx, operator, saved, inputs, claim, &Required::AnyNode)
 }
 
 /// Does the same as [`resume`], if the required nodes answer.
 pub fn resume_if_reachable(
-    cx: &Context,
-    operator: &dyn Operator,
+    cx: &CommandContext,
+    operator: &dyn RunCaller,
     mut saved: RunRecord,
     mut inputs: Vec<Input>,
-    claim: Claim,
+    claim: LockClaim,
     required: &Required,
 ) -> Result<Exit> {
     crate::package::tables::use_those_of_run(cx, &saved.stored);
@@ -354,7 +356,7 @@ pub fn resume_if_reachable(
 /// Fails if a later run has overtaken this one, and reports the other later runs. With the lock, no further run can change the
 /// cluster.
 async fn must_not_be_overtaken(
-    cx: &Context,
+    cx: &CommandContext,
     saved: &mut RunRecord,
     ports: &Ports,
     lock: &Lock,

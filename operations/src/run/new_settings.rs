@@ -5,8 +5,8 @@ use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
 use crate::options::split_setting;
-use crate::plan::{applications, logins, params};
-use crate::record::new_settings::{Change, Refusal, change};
+use crate::plan::{logins, params, workload_settings};
+use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
 use crate::{Error, Exit, Result, shell_word};
@@ -38,14 +38,14 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
     let texts = texts.into_iter().map(|(name, text)| (stored_name(&name), text)).collect();
     match change(saved, &playbook, &texts) {
         Ok(None) => Ok(None),
-        Ok(Some(Change { settings, plan })) => {
-            applications::check(&plan).map_err(|wrong| params::explained(&wrong))?;
+        Ok(Some(SettingsChange { settings, plan })) => {
+            workload_settings::check(&plan).map_err(|wrong| params::explained(&wrong))?;
             Ok(Some(NewSettings { why: why.to_string(), ..settings }))
         }
-        Err(Refusal::Params(wrong)) => Err(params::explained(&wrong[0])),
-        Err(Refusal::NoEffect) => Err(refuse("no remaining step uses it")
+        Err(SettingsRefusal::Params(wrong)) => Err(params::explained(&wrong[0])),
+        Err(SettingsRefusal::NoEffect) => Err(refuse("no remaining step uses it")
             .hint(format!("continue without it: `{}`", saved.command("resume")))),
-        Err(Refusal::OtherPlan(reason)) => {
+        Err(SettingsRefusal::OtherPlan(reason)) => {
             Err(with_new_run(refuse(&format!("{reason}, which requires a new plan")), saved, pairs))
         }
     }

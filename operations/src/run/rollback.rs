@@ -6,13 +6,13 @@ use engine::plan::StepId;
 
 use crate::advice::addons;
 use crate::advice::next_command::{node_rollback, node_rollbacks};
-use crate::plan::way_back;
+use crate::plan::rollback_options;
 use crate::record::run_record::RunRecord;
 use crate::run::decision::{find_node, find_step, is_idle};
-use crate::{Context, Error, Exit, Result, shell_word};
+use crate::{CommandContext, Error, Exit, Result, shell_word};
 
 /// Fails if a run has made a change without an undo.
-pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
+pub fn must_allow_rollback(saved: &RunRecord) -> Result<()> {
     let scheduler = saved.scheduler();
     let end = scheduler.point_of_no_return().filter(|_| !scheduler.state().rollback_started);
     let Some((step, why)) = end else { return Ok(()) };
@@ -38,7 +38,7 @@ pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
 }
 
 /// Opens the run in which a node goes back.
-pub fn open_for_node(cx: &Context, run: Option<&str>, node: &str) -> Result<RunRecord> {
+pub fn open_for_node(cx: &CommandContext, run: Option<&str>, node: &str) -> Result<RunRecord> {
     let saved = RunRecord::open_to_undo(cx, run, Some(node), &format!(" --node {}", shell_word(node)))?;
     find_node(&saved, node)?;
     Ok(saved)
@@ -59,7 +59,7 @@ pub fn kept_changes(saved: &RunRecord, node: &str) -> Vec<String> {
 }
 
 /// Fails if a node cannot go back alone.
-pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
+pub fn node_must_allow_rollback(saved: &RunRecord, node: &str) -> Result<()> {
     let scheduler = saved.scheduler();
     let run = saved.id();
     if scheduler.can_roll_back_node(node) {
@@ -76,7 +76,7 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
         return Err(error.hint(format!("finish it first: `{}`", node_rollback(other).line(saved))));
     }
 
-    let why = match scheduler.end_of_way_back_of(node) {
+    let why = match scheduler.point_of_no_return_of(node) {
         Some(end) => format!("`{}` cannot be undone on a single node", saved.plan().step(end).key),
         None => kept_changes(saved, node)
             .pop()
@@ -92,14 +92,14 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
 }
 
 /// Opens the run in which one step is undone, and finds the step.
-pub fn open_for_step(cx: &Context, run: Option<&str>, step: &str) -> Result<(RunRecord, StepId)> {
+pub fn open_for_step(cx: &CommandContext, run: Option<&str>, step: &str) -> Result<(RunRecord, StepId)> {
     let saved = RunRecord::open_to_undo(cx, run, None, &format!(" --step {}", shell_word(step)))?;
     let id = find_step(&saved, step)?;
     Ok((saved, id))
 }
 
 /// Fails if a step cannot be undone alone.
-pub fn step_must_have_way_back(saved: &RunRecord, id: StepId) -> Result<()> {
+pub fn step_must_allow_rollback(saved: &RunRecord, id: StepId) -> Result<()> {
     let scheduler = saved.scheduler();
     let plan = saved.plan();
     let mut hint = format!("`{}` shows the next commands", saved.command("status"));
@@ -127,9 +127,9 @@ pub fn step_must_have_way_back(saved: &RunRecord, id: StepId) -> Result<()> {
 
 /// Adds the playbooks that go back after the point of no return.
 fn with_new_runs(saved: &RunRecord, mut error: Error) -> Error {
-    for phase in way_back::for_run(saved) {
+    for phase in rollback_options::for_run(saved) {
         let label = phase.label();
-        let purpose = label.trim_start_matches(way_back::LATER);
+        let purpose = label.trim_start_matches(rollback_options::LATER);
         let command = phase.command.unwrap_or_default();
         error = error.hint(format!("downgrade in a new run ({purpose}): `{command}`"));
     }

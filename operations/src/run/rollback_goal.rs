@@ -18,7 +18,7 @@ use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 use crate::wording::first_of;
-use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
+use crate::{CommandContext, Error, Exit, Notice, Result, one_line, shell_word};
 
 /// How long the API may take to show the result of the last undo.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Fails if the rollback of a whole run would take an API server back under a newer kubelet that it does not undo.
-pub(super) async fn must_fit_versions(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
+pub(super) async fn must_fit_versions(cx: &CommandContext, ports: &Ports, saved: &RunRecord) -> Result<()> {
     let before = &saved.stored.inventory;
     let Some(old) = before.version.as_ref().filter(|_| saved.target().is_some()) else { return Ok(()) };
     let now = match retried(ports, || stdlib::inventory::current(ports, before)).await {
@@ -107,7 +107,7 @@ pub(super) async fn must_be_reached(ports: &Ports, saved: &RunRecord, node: Opti
 }
 
 /// Does the same for a rollback that has ended earlier.
-pub fn must_still_be_reached(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
+pub fn must_still_be_reached(cx: &CommandContext, saved: &RunRecord, node: &str) -> Result<()> {
     let environment = Environment::of(saved)?;
     let cx = &RunAccess::of(cx, saved).cx;
     environment.block_on(async {

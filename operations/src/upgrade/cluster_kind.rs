@@ -11,7 +11,7 @@ use stdlib::packages::installable::CommonPatches;
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// How a cluster was set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct KnownCluster {
 
 impl KnownCluster {
     /// Reads the cluster of a run. The hosts file and the sudo password are left for the plan, so that kup asks only once.
-    pub fn read(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
+    pub fn read(cx: &CommandContext, args: &RunOptions) -> Result<KnownCluster> {
         let global = GlobalOptions { ask_sudo_password: false, sudo_password: None, ..cx.global.clone() };
         let cx = cx.with_options(global);
         let environment = Environment::new(&cx, &RunOptions { hosts: None, ..args.clone() })?;
@@ -136,7 +136,7 @@ fn unknown(why: &str) -> Error {
 }
 
 /// Reads the cluster. If its API shows no control plane, only a hosts file can show that the cluster is self-built.
-pub fn read_cluster(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
+pub fn read_cluster(cx: &CommandContext, args: &RunOptions) -> Result<KnownCluster> {
     let cluster = KnownCluster::read(cx, args)?;
     let has_control_plane = cluster.inventory.nodes.values().any(|node| node.control_plane);
     let knows_all_hosts = has_control_plane || args.hosts.is_some() || args.sim.is_some();
@@ -151,7 +151,7 @@ pub fn read_cluster(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
 }
 
 /// Returns whether there is no kubeconfig, and no option asks for one. Any other problem is left to [`read_cluster`].
-pub fn lacks_kubeconfig(cx: &Context) -> Result<bool> {
+pub fn lacks_kubeconfig(cx: &CommandContext) -> Result<bool> {
     if cx.global.kubeconfig.is_some() || cx.global.context.is_some() {
         return Ok(false);
     }

@@ -15,7 +15,7 @@ use crate::options::RunOptions;
 use crate::plan::params;
 use crate::playbook::compile;
 use crate::prepare::{Connection, Connector};
-use crate::{Context, Error, Exit, Listener, Notice, Result};
+use crate::{CommandContext, Error, Exit, Listener, Notice, Result};
 
 /// The plan starts its own simulation, and reports the same notices.
 struct Quiet;
@@ -28,7 +28,7 @@ impl KnownCluster {
     /// Asks about each minor version that the cluster may reach. Beyond kup's table, only the next one is within reach.
     pub fn ask_about_all_minors(
         &mut self,
-        cx: &Context,
+        cx: &CommandContext,
         args: &RunOptions,
         connector: &mut Connector,
     ) -> Result<()> {
@@ -41,7 +41,7 @@ impl KnownCluster {
     /// Records the patches of some minor versions. Returns the nodes on which kup cannot become root.
     pub(super) fn ask_nodes(
         &mut self,
-        cx: &Context,
+        cx: &CommandContext,
         args: &RunOptions,
         connector: &mut Connector,
         minors: &[Minor],
@@ -50,7 +50,7 @@ impl KnownCluster {
             return Ok(Vec::new());
         }
         let cx = &if args.sim.is_some() {
-            Context { listener: Arc::new(Quiet), ..cx.clone() }
+            CommandContext { listener: Arc::new(Quiet), ..cx.clone() }
         } else {
             cx.clone()
         };

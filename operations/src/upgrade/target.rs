@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use stdlib::packages::installable::CommonPatches;
 use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
 
 use crate::environment::sudo;
 use crate::library::shipped::{self, Shipped};
 use crate::options::stored::load_run_options;
-use crate::options::{RunOptions, Upgrade};
+use crate::options::{RunOptions, UpgradeRequest};
 use crate::plan::intermediate_versions::unreadable_repository;
 use crate::plan::params::today;
 use crate::playbook::compile;
@@ -20,7 +20,7 @@ use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
 use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// A version with the playbook that leads to it.
 pub struct Target {
@@ -50,24 +50,26 @@ pub fn must_be_supported(cluster: &KnownCluster) -> Result<()> {
 
 impl Target {
     /// Chooses the target for a cluster.
-    pub fn choose(cluster: &KnownCluster, wanted: &Release) -> Result<Target> {
+    pub fn choose(cluster: &KnownCluster, wanted: &WantedVersion) -> Result<Target> {
         // An exact version within one hop needs no release table.
-        if !matches!(wanted, Release::Patch(to) if to.minor <= cluster.version.minor + 1) {
+        if !matches!(wanted, WantedVersion::Patch(to) if to.minor <= cluster.version.minor + 1) {
             must_be_supported(cluster)?;
         }
 
         let mut reasons = Vec::new();
         let mut warning = None;
         let mut version = match (wanted, cluster.kind) {
-            (Release::Patch(version), _) => version.clone(),
+            (WantedVersion::Patch(version), _) => version.clone(),
             // EKS chooses the patch itself.
-            (Release::Minor(minor), ClusterKind::Eks) => return Ok(Target::new("eks", minor.to_string())),
-            (Release::Minor(minor), ClusterKind::Gke) => {
+            (WantedVersion::Minor(minor), ClusterKind::Eks) => {
+                return Ok(Target::new("eks", minor.to_string()));
+            }
+            (WantedVersion::Minor(minor), ClusterKind::Gke) => {
                 return Err(Error::usage(format!("GKE needs a full version, not just {minor}")).hint(
                     "list the versions with `gcloud container get-server-config --location LOCATION`",
                 ));
             }
-            (Release::Minor(minor), _) => {
+            (WantedVersion::Minor(minor), _) => {
                 let good = newest_good(cluster, *minor)?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
@@ -94,12 +96,12 @@ impl Target {
     /// Returns the target of a command that names no playbook. A run that the command continues keeps its own. Without a
     /// `connector`, kup logs in to no node, and its table decides the patch.
     pub fn resolve(
-        cx: &Context,
-        upgrade: &Upgrade,
+        cx: &CommandContext,
+        upgrade: &UpgradeRequest,
         key: Option<&str>,
         connector: Option<&mut Connector>,
     ) -> Result<Target> {
-        let Upgrade { release, options, .. } = upgrade;
+        let UpgradeRequest { release, options, .. } = upgrade;
         for (file, version) in of_earlier_runs(cx, options, key, release)? {
             if let Some(playbook) = shipped::at(file.as_ref()) {
                 return Ok(Target::new(playbook.name, version));
@@ -107,7 +109,7 @@ impl Target {
         }
 
         let mut cluster = read_cluster(cx, options)?;
-        if let (Release::Minor(minor), Some(connector)) = (release, connector) {
+        if let (WantedVersion::Minor(minor), Some(connector)) = (release, connector) {
             let closed = cluster.ask_nodes(cx, options, connector, &[*minor])?;
             if !closed.is_empty() {
                 return Err(sudo::error(cx, closed));
@@ -117,7 +119,7 @@ impl Target {
     }
 
     /// Returns the options of the run. Fails if its playbook has no parameter for an option such as `--rollback-window`.
-    pub fn options(&self, upgrade: &Upgrade) -> Result<RunOptions> {
+    pub fn options(&self, upgrade: &UpgradeRequest) -> Result<RunOptions> {
         let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
         if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {
             let option = dsl::aliases::current(param).replace('_', "-");
@@ -160,10 +162,10 @@ fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
 /// Returns the playbook and the target of each run that a command may continue. The cluster and the newest patch have changed
 /// since such a run started, but the same command must still mean the same version.
 pub(super) fn of_earlier_runs(
-    cx: &Context,
+    cx: &CommandContext,
     args: &RunOptions,
     key: Option<&str>,
-    wanted: &Release,
+    wanted: &WantedVersion,
 ) -> Result<Vec<(String, String)>> {
     // For another version, `kup run` reports that the key is taken.
     if let Some(name) = key
@@ -182,11 +184,11 @@ pub(super) fn of_earlier_runs(
 }
 
 /// Returns the target of a run, if it is the wanted one.
-fn matching_target(saved: &RunRecord, wanted: &Release) -> Option<String> {
+fn matching_target(saved: &RunRecord, wanted: &WantedVersion) -> Option<String> {
     let before = saved.plan().params.get(TARGET)?.to_string();
     let is_same = match (wanted, before.parse::<Version>()) {
-        (Release::Patch(version), Ok(before)) => *version == before || *version == before.release(),
-        (Release::Minor(minor), Ok(before)) => *minor == before.minor(),
+        (WantedVersion::Patch(version), Ok(before)) => *version == before || *version == before.release(),
+        (WantedVersion::Minor(minor), Ok(before)) => *minor == before.minor(),
         (_, Err(_)) => wanted.minor().to_string() == before,
     };
     is_same.then_some(before)
@@ -207,7 +209,7 @@ pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
         .into_iter()
         .filter(move |minor| (first..=last).contains(&minor.minor))
         .filter(|minor| {
-            let target = Target::choose(cluster, &Release::Minor(*minor)).ok();
+            let target = Target::choose(cluster, &WantedVersion::Minor(*minor)).ok();
             let version = target.and_then(|target| target.version.parse::<Version>().ok());
             version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
         })

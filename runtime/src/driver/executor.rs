@@ -4,7 +4,7 @@ mod adopted;
 mod health;
 mod job;
 mod repair;
-mod single;
+mod single_step;
 mod soak;
 mod undo;
 
@@ -14,21 +14,21 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::value::{Type, Value};
 use engine::check::{Returned, is_pending, split_adopted};
-use engine::problem::{Awaited, Reason, culprit::LastingProblem};
+use engine::problem::{Awaited, WaitReason, root_cause::LastingProblem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::Instrument;
 
-use crate::action::{Actions, Check, LONG_WAIT, Progress, Sources};
-use crate::applications::Applications;
-use crate::logs::{CommandLog, Origin};
-use crate::node_tests::{Moment, NodeTests};
+use crate::action::{Actions, Check, LONG_WAIT, Progress, StateSources};
+use crate::logs::{CommandLog, LogOrigin};
+use crate::node_tests::{CheckpointMoment, NodeTests};
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
+use crate::workloads::Workloads;
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
@@ -43,7 +43,7 @@ use super::{spans, within};
 pub(super) type Calls = Result<Vec<Call>, Failure>;
 
 /// Receives each new reason for waiting, with the time until the next poll.
-type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
+type OnWait<'a> = &'a (dyn Fn(WaitReason, Duration) + Sync);
 
 /// Executes the operations of a run. All tasks share it.
 #[derive(Clone)]
@@ -59,8 +59,8 @@ pub(super) struct Executor {
     removed: Arc<Mutex<(Vec<String>, Arc<Session>)>>,
     /// Receives the results for the scheduler.
     pub(super) results: UnboundedSender<Input>,
-    /// The watch of the run's applications.
-    pub(super) applications: Option<Arc<dyn Applications>>,
+    /// The watch of the run's workloads.
+    pub(super) workloads: Option<Arc<dyn Workloads>>,
     /// The tests of its nodes.
     pub(super) node_tests: Option<Arc<dyn NodeTests>>,
     pub(super) log: Option<Arc<CommandLog>>,
@@ -96,7 +96,7 @@ impl Executor {
             servers,
             removed,
             results,
-            applications: None,
+            workloads: None,
             node_tests: None,
             log: None,
             warnings: StepWarnings::default(),
@@ -154,7 +154,7 @@ impl Executor {
             | Input::WaitsLong(..)
             | Input::LaneChosen(_)
             | Input::Observed(_)
-            | Input::HarmSpent(_)
+            | Input::DowntimeSpent(_)
             | Input::DrainBlocked { .. }
             | Input::StartRun { .. }
             | Input::Tick
@@ -225,7 +225,7 @@ impl Executor {
     pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
         let span = spans::of(&self.plan, &operation);
         let is_undo = matches!(operation, Operation::Undo { .. } | Operation::Clean { undo: 1.., .. });
-        let origin = Origin { step: operation.step(), is_undo };
+        let origin = LogOrigin { step: operation.step(), is_undo };
         let can_fail = origin.step.is_some() || matches!(operation, Operation::Hook { .. });
         let log = self.log.clone();
 
@@ -306,8 +306,8 @@ impl Executor {
                     }
                 })
             }
-            Operation::ReadCluster => Box::pin(async move { self.read_cluster(Sources::Api).await }),
-            Operation::AskServers => Box::pin(async move { self.read_cluster(Sources::Servers).await }),
+            Operation::ReadCluster => Box::pin(async move { self.read_cluster(StateSources::Api).await }),
+            Operation::AskServers => Box::pin(async move { self.read_cluster(StateSources::Servers).await }),
             Operation::AskAboutLane(lane) => {
                 Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
             }
@@ -375,7 +375,7 @@ impl Executor {
         }
 
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
-        if let Err(failure) = self.pass_checkpoint(step, Moment::Before, &job.cx).await {
+        if let Err(failure) = self.pass_checkpoint(step, CheckpointMoment::Before, &job.cx).await {
             return self.send(Input::Failed(step, attempt, failure));
         }
         if let Err(failure) = Box::pin(self.await_stability(step, attempt)).await {
@@ -383,7 +383,7 @@ impl Executor {
         }
 
         let test_context = self.node_tests.is_some().then(|| Box::new(job.cx.clone()));
-        let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
+        let drained = self.workloads.as_ref().and_then(|workloads| workloads.drained_by(step));
         let mut check = match drained {
             Some(node) => {
                 let waiting = |reason| self.send(Input::Waiting(step, attempt, reason));
@@ -398,7 +398,7 @@ impl Executor {
         if let (Ok(found), Some(cx)) = (&check, test_context) {
             let tested = match found {
                 Check::Needs { .. } => Box::pin(self.test_before_change(step, attempt, &cx)).await,
-                Check::Done(_) => self.pass_checkpoint(step, Moment::After, &cx).await,
+                Check::Done(_) => self.pass_checkpoint(step, CheckpointMoment::After, &cx).await,
             };
             check = tested.and(check);
         }
@@ -442,7 +442,7 @@ impl Executor {
         let mut progress =
             if has_soaked { Ok(Progress::Done(Value::None)) } else { job.start(&before).await };
         if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) {
-            progress = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(progress);
+            progress = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(progress);
         }
 
         let input = progress.map(|progress| match progress {
@@ -469,7 +469,7 @@ impl Executor {
 
         let mut end = self.follow(&job, handle, &waiting).await;
         if end.is_ok() {
-            end = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(end);
+            end = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(end);
         }
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
@@ -509,14 +509,14 @@ impl Executor {
     }
 
     /// Sends the state of the cluster to the scheduler.
-    async fn read_cluster(&self, sources: Sources) {
+    async fn read_cluster(&self, sources: StateSources) {
         // After a panic, the state of the cluster is unknown.
         let cluster = guarded(self.live_cluster(sources).map(Ok)).await;
         self.send(Input::ClusterRead(cluster.ok().flatten()));
     }
 
     /// Returns the state of the cluster, or `None` if it is unknown.
-    pub(super) async fn live_cluster(&self, sources: Sources) -> Option<LiveCluster> {
+    pub(super) async fn live_cluster(&self, sources: StateSources) -> Option<LiveCluster> {
         let Session { inventory, ports, .. } = &*self.session;
         let presence = self.actions.node_presence.as_ref()?;
         presence.live_cluster(inventory, ports, &|fact| self.plan.ensures(fact), sources).await
@@ -657,7 +657,7 @@ impl Executor {
     ) -> Result<Returned, Failure> {
         let Job { action, cx } = job;
         let clock = &cx.ports.clock;
-        let mut last_reason = Reason::default();
+        let mut last_reason = WaitReason::default();
         let start = clock.now();
         let mut was_blocked = false;
         let mut lasting_problem = LastingProblem::default();
@@ -667,9 +667,9 @@ impl Executor {
                 Progress::Done(value) => return Ok(value.into()),
                 Progress::Noted(note) => return Ok(note.into()),
                 Progress::Pending { handle: next_handle, reason, again } => {
-                    // A problem that lasts ends the wait early. The wait for applications ends by itself, with a finding that a user
+                    // A problem that lasts ends the wait early. The wait for workloads ends by itself, with a finding that a user
                     // can accept.
-                    if reason.awaited != Some(Awaited::Applications) {
+                    if reason.awaited != Some(Awaited::Workloads) {
                         lasting_problem.note(&reason, clock.now())?;
                     }
                     if reason != last_reason {
@@ -706,7 +706,8 @@ impl Executor {
 
 /// Returns false if a step certainly saves no file for its undo.
 fn may_back_up(step: &Step) -> bool {
-    let keeps_nothing = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
+    let keeps_nothing =
+        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
     step.changes() && !keeps_nothing
 }
 

@@ -11,7 +11,7 @@ use super::script_context::{ScriptContext, Variables, stage};
 use crate::script::is_gate;
 use engine::event::{Fired, HookEnd};
 use engine::plan::{Plan, UndoStep, fill, fill_line};
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use engine::scheduler::{Call, Input};
 
 /// Returns the names of the scripts in hooks of failures that call neither `stop` nor `wait`.
@@ -101,7 +101,7 @@ impl Executor {
         let mut limits = step.limits();
         limits.timeout.get_or_insert(step.timeout);
         let context = ScriptContext { retries: limits.retry.map(|retry| retry.times), ..context };
-        let waiting = |reason: Reason, _| self.send(Input::HookWaiting(fired, reason.to_string()));
+        let waiting = |reason: WaitReason, _| self.send(Input::HookWaiting(fired, reason.to_string()));
         let result =
             async { self.run_single(step, &self.single(step, call, 1, context)?, limits, &waiting).await };
 

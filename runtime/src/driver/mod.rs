@@ -13,9 +13,7 @@
 //! A step needs one sync on its critical path, because its end and the start of its successors are written
 //! together. Probes run while the disk is busy.
 
-mod applications;
 mod checkpoints;
-mod culprits;
 mod downloads;
 mod executor;
 mod hook;
@@ -26,10 +24,12 @@ mod previews;
 mod probe;
 mod question;
 mod rebuild;
+mod root_causes;
 mod script_action;
 mod script_context;
 mod spans;
 mod window;
+mod workloads;
 
 #[cfg(test)]
 mod tests;
@@ -45,7 +45,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::action::Actions;
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::journal::{Journal, JournalError};
 use crate::logs::CommandLog;
 use crate::port::Clock;
@@ -137,7 +137,7 @@ struct Driver<'a> {
     sink: &'a mut (dyn FnMut(u64, &Event) + Send),
     tasks: Tasks,
     executor: Arc<Executor>,
-    /// The watch of the applications ends when this is dropped.
+    /// The watch of the workloads ends when this is dropped.
     _watch: JoinSet<()>,
     /// The answers of the tasks.
     results: mpsc::UnboundedReceiver<Input>,
@@ -159,7 +159,7 @@ struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    /// Prepares a run: tells the scheduler what this process can do, and starts the watch of the applications.
+    /// Prepares a run: tells the scheduler what this process can do, and starts the watch of the workloads.
     fn new(
         run: Run<'a>,
         inputs: mpsc::Receiver<Input>,
@@ -197,12 +197,12 @@ impl<'a> Driver<'a> {
         }
         let mut executor = Executor::new(plan, actions, session, sender);
         executor.log = log;
-        let _watch = executor.watch_applications(&scheduler.state().applications);
+        let _watch = executor.watch_workloads(&scheduler.state().workloads);
         executor.start_node_tests(scheduler.state());
         if executor.node_tests.is_some() {
             scheduler.enable_checkpoints();
         }
-        if executor.applications.is_some() {
+        if executor.workloads.is_some() {
             scheduler.let_driver_choose_nodes();
         }
 
@@ -337,8 +337,8 @@ impl<'a> Driver<'a> {
     fn record(&mut self) -> Result<(), JournalError> {
         self.journal.append(&self.events)?;
         for (at, event) in self.events.drain(..) {
-            if let Some(applications) = &self.executor.applications {
-                applications.note(&event);
+            if let Some(workloads) = &self.executor.workloads {
+                workloads.note(&event);
             }
             for explanation in self.executor.log.iter().flat_map(|log| log.note(&event)) {
                 // Without logs to fetch, the entry precedes those of the next attempt.
@@ -359,8 +359,8 @@ impl<'a> Driver<'a> {
 
     /// Starts the collected operations. Their events must be on disk.
     fn start_operations(&mut self) {
-        if let Some(applications) = &self.executor.applications {
-            applications.set_at_work(self.scheduler.is_at_work() || self.scheduler.is_soaking());
+        if let Some(workloads) = &self.executor.workloads {
+            workloads.set_at_work(self.scheduler.is_at_work() || self.scheduler.is_soaking());
         }
         for operation in self.operations.drain(..) {
             // The run can have stopped in the same round.

@@ -1,8 +1,8 @@
 //! Connects a run with the tests of its nodes: the first change of a node waits for a test, and no test pod stays behind.
 
 use engine::plan::StepId;
-use engine::problem::{Awaited, Failure, Reason};
-use engine::scheduler::{Input, State};
+use engine::problem::{Awaited, Failure, WaitReason};
+use engine::scheduler::{Input, RunState};
 
 use super::executor::Executor;
 use super::within;
@@ -14,7 +14,7 @@ const REMOVAL_TIMEOUT: u64 = 5_000;
 
 impl Executor {
     /// Prepares the tests of the nodes, if the run has a cluster.
-    pub(super) fn start_node_tests(&mut self, state: &State) {
+    pub(super) fn start_node_tests(&mut self, state: &RunState) {
         let Some(new) = self.actions.new_node_tests.filter(|_| self.session.ports.kube.is_some()) else {
             return;
         };
@@ -42,10 +42,10 @@ impl Executor {
 
         let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);
         let tested = if is_group { format!("a node in {node}") } else { node.to_string() };
-        let reason = Reason::from(format!("the baseline node test on {tested}"));
+        let reason = WaitReason::from(format!("the baseline node test on {tested}"));
         self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
         let result = tests.test_before(cx, node).await;
-        self.send(Input::Waiting(step, attempt, Reason::default()));
+        self.send(Input::Waiting(step, attempt, WaitReason::default()));
         result
     }
 

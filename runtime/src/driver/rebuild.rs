@@ -18,8 +18,8 @@ use crate::session::Session;
 use engine::check::{is_pending, split_adopted};
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Class, Failure, Reason};
-use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
+use engine::problem::{Awaited, Class, Failure, WaitReason};
+use engine::scheduler::{AttemptPhase, CLEANUP_TIMEOUT, Operation, Scheduler, StepState};
 
 use super::executor::{Calls, Executor};
 use super::pending_changes::Unsettled;
@@ -60,7 +60,7 @@ pub async fn rebuild(
         if let Event::RunResumed { .. } = event {
             under_way.end_process().await;
             run_start = clock.now().saturating_sub(Duration::from_millis(under_way.at));
-            // A new process knows about the applications only what the journal has.
+            // A new process knows about the workloads only what the journal has.
             (executor, _watch) = start_executor(&scheduler, &actions, &session);
         }
 
@@ -70,18 +70,18 @@ pub async fn rebuild(
             clock.sleep(rest).await;
         }
 
-        // End the work that the event ends, and bring the scheduler and the applications up to date.
+        // End the work that the event ends, and bring the scheduler and the workloads up to date.
         under_way.at = *at;
         failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
         if let Some(tests) = &executor.node_tests {
             tests.note(event);
         }
-        if let Some(applications) = &executor.applications {
-            applications.note(event);
+        if let Some(workloads) = &executor.workloads {
+            workloads.note(event);
             let state = scheduler.state();
             let goes_back = state.rollback_started || state.node_rollback.is_some();
-            applications.set_at_work(scheduler.is_at_work() || goes_back);
+            workloads.set_at_work(scheduler.is_at_work() || goes_back);
         }
 
         // Follow the changes that the original run has made to its plan and its nodes.
@@ -89,7 +89,7 @@ pub async fn rebuild(
             // The process that followed had the plan with the new settings.
             (executor, _watch) = start_executor(&scheduler, &actions, &session);
         }
-        if let Event::NodeLeftOut { .. } = event {
+        if let Event::NodeExcluded { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
         if let Event::NodeCordoned { node, .. } = event {
@@ -122,7 +122,7 @@ pub async fn rebuild(
     failed
 }
 
-/// Returns the executor of a run in its current state, and the watch of its applications.
+/// Returns the executor of a run in its current state, and the watch of its workloads.
 fn start_executor(
     scheduler: &Scheduler,
     actions: &Actions,
@@ -131,7 +131,7 @@ fn start_executor(
     let results = mpsc::unbounded_channel().0;
     let mut executor = Executor::new(scheduler.plan().clone(), actions.clone(), session.clone(), results);
     // A drain evicts its pods in the same rounds as before.
-    let watch = executor.watch_applications(&scheduler.state().applications);
+    let watch = executor.watch_workloads(&scheduler.state().workloads);
     executor.start_node_tests(scheduler.state());
     match scheduler.state().excluded_nodes.as_slice() {
         [] => (Arc::new(executor), watch),
@@ -188,7 +188,7 @@ async fn end_work(
         | Event::DrainGaveWay { .. }
         | Event::UndoStarted { .. }
         | Event::StepWaived { .. }
-        | Event::NodeLeftOut { .. }
+        | Event::NodeExcluded { .. }
         | Event::RetryAsked { .. }
         | Event::FindingAccepted(_)
         | Event::RunAborted { .. }
@@ -201,7 +201,7 @@ async fn end_work(
         | Event::NodePostponed { .. }
         | Event::ServersLost { .. }
         | Event::Warned { .. }
-        | Event::ApplicationsNoted(_)
+        | Event::WorkloadsNoted(_)
         | Event::ClusterChecked(_)
         | Event::CanarySoak(_)
         | Event::NodeTested(_)
@@ -249,8 +249,9 @@ fn operation_of(
 }
 
 /// Returns the drain that a step begins to repeat, if this is why it waits. The journal has only the name of the node.
-fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &Reason) -> Option<StepId> {
-    let is_probing = scheduler.state().step(step).state == StepState::Running { phase: Phase::Probing };
+fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &WaitReason) -> Option<StepId> {
+    let is_probing =
+        scheduler.state().step(step).state == StepState::Running { phase: AttemptPhase::Probing };
     if !is_probing || reason.awaited != Some(Awaited::AnotherDrain) || !reason.causes().is_empty() {
         return None;
     }
@@ -271,7 +272,8 @@ fn followed_work(scheduler: &Scheduler) -> Vec<Operation> {
 
     for step in scheduler.plan().ids() {
         let record = scheduler.state().step(step);
-        if let (StepState::Running { phase: Phase::Following }, Some(handle)) = (record.state, &record.handle)
+        if let (StepState::Running { phase: AttemptPhase::Following }, Some(handle)) =
+            (record.state, &record.handle)
         {
             operations.push(Operation::Follow { step, attempt: record.attempt, handle: handle.clone() });
         }

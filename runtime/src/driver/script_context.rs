@@ -1,7 +1,7 @@
 //! The variables of a script: the run, and the stage, node, step and attempt that the script belongs to. They
 //! never contain a secret.
 
-use dsl::eval::Facts;
+use dsl::eval::ClusterFacts;
 use dsl::value::Value;
 use dsl::vocabulary::fact_names;
 use indexmap::IndexMap;

@@ -14,7 +14,7 @@ use petgraph::stable_graph::StableDiGraph;
 
 use super::*;
 use crate::action::{Action, Announcer, Check, Context, Progress};
-use crate::journal::{Header, RunDir, Store, StoredPlan};
+use crate::journal::{JournalHeader, RunDir, Store, StoredPlan};
 use crate::port::{Clock, Ports, Shell, Shells};
 use crate::secret::Secrets;
 use engine::inventory::Inventory;
@@ -40,10 +40,10 @@ impl Clock for Leaping {
 struct NoShells;
 impl Shells for NoShells {
     fn on(&self, _: &str) -> Arc<dyn Shell> {
-        Arc::new(crate::real::Local)
+        Arc::new(crate::real::LocalHost)
     }
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(crate::real::Local)
+        Arc::new(crate::real::LocalHost)
     }
 }
 
@@ -193,7 +193,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         brackets: Vec::new(),
         own_names: Vec::new(),
         implies_first_workers: false,
-        applications: None,
+        workloads: None,
         attachments: Vec::new(),
         attached: Vec::new(),
         idle_lines: Vec::new(),
@@ -273,7 +273,7 @@ impl Bench {
     }
 
     fn journal(&self) -> Journal {
-        let header = Header {
+        let header = JournalHeader {
             run: "r".into(),
             cluster: String::new(),
             host: "h".into(),
@@ -281,7 +281,7 @@ impl Bench {
             started: "2026-11-21T12:03:05Z".into(),
             plan: "d".into(),
             seed: 1,
-            ..Header::default()
+            ..JournalHeader::default()
         };
         self.folder.begin(&header, &self.stored.plan, false).unwrap()
     }

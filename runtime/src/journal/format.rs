@@ -22,7 +22,7 @@ pub const VERSION: u32 = 1;
 
 /// The first line of a journal, which identifies the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Header {
+pub struct JournalHeader {
     /// The id of the run.
     pub run: String,
     /// The UID of the cluster; empty for plain hosts.
@@ -58,20 +58,20 @@ pub struct Header {
 pub(super) struct Record<'e> {
     pub(super) seq: u64,
     pub(super) at: u64,
-    /// Replaces [`Header::clock`] from this record on, because `at` stops during a pause and while the machine sleeps.
+    /// Replaces [`JournalHeader::clock`] from this record on, because `at` stops during a pause and while the machine sleeps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) clock: Option<u64>,
     pub(super) event: Cow<'e, Event>,
 }
 
-impl Header {
+impl JournalHeader {
     /// Returns the first line, with its newline.
     pub(super) fn write(&self) -> Result<String, JournalError> {
         checked("journal", VERSION, self)
     }
 
     /// Reads the first line.
-    pub(super) fn read(line: &str) -> Result<Header, JournalError> {
+    pub(super) fn read(line: &str) -> Result<JournalHeader, JournalError> {
         let damaged = |reason: &str| JournalError::Damaged { offset: 0, reason: reason.to_string() };
         let not_ours = || damaged("the first line is not a journal header");
         // Check the version first, because a later version may have other fields.

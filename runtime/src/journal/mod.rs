@@ -32,13 +32,13 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 
 pub use engine::keys::Keys;
-pub use format::{Header, VERSION};
+pub use format::{JournalHeader, VERSION};
 pub use pack::read_packed;
-pub use read::{IncompleteRecord, Records};
-pub use run_secrets::{Report, RunCopy, RunSecrets, SecretStorage, SecretsError, Writer, run_on};
+pub use read::{IncompleteRecord, JournalRecords};
+pub use run_secrets::{RunCopy, RunSecrets, SecretStorage, SecretsError, WaitReport, Writer, run_on};
 pub(crate) use store::sync;
 pub use store::{RunDir, Store, lock_alone, run_id, start_of};
 pub use stored_plan::{StoredPlan, StoredPlaybook};

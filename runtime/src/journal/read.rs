@@ -5,13 +5,13 @@ use engine::event::Event;
 use engine::keys::Keys;
 
 use super::JournalError;
-use super::format::{Header, Record, digest, unseal};
+use super::format::{JournalHeader, Record, digest, unseal};
 
 /// The content of a journal.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Records {
+pub struct JournalRecords {
     /// The header, which identifies the run.
-    pub header: Header,
+    pub header: JournalHeader,
     /// The events, each with its time in milliseconds since the start of the run.
     pub events: Vec<(u64, Event)>,
     /// The clock time of each event, in milliseconds since the Unix epoch. Empty in runs of older versions.
@@ -33,7 +33,7 @@ pub struct IncompleteRecord {
     pub bytes: u64,
 }
 
-impl Records {
+impl JournalRecords {
     /// Returns the hash of the last record. It covers all records before it.
     pub fn chain(&self) -> &str {
         &self.chain
@@ -51,7 +51,7 @@ impl Records {
     }
 
     /// Parses a journal. `plan` is the digest of the plan that the journal must belong to.
-    pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<Records, JournalError> {
+    pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<JournalRecords, JournalError> {
         let (header, mut offset) = read_header(bytes, plan)?;
         let mut events = Vec::new();
         let mut chain = header.chain();
@@ -93,12 +93,12 @@ impl Records {
         let end = offset as u64;
         let bytes = (bytes.len() - offset) as u64;
         let incomplete = if bytes > 0 { Some(IncompleteRecord { offset: end, bytes }) } else { None };
-        Ok(Records { header, events, times, incomplete, chain, end })
+        Ok(JournalRecords { header, events, times, incomplete, chain, end })
     }
 }
 
 /// Parses the first line. Also returns the offset of the first record.
-fn read_header(bytes: &[u8], plan: &str) -> Result<(Header, usize), JournalError> {
+fn read_header(bytes: &[u8], plan: &str) -> Result<(JournalHeader, usize), JournalError> {
     if bytes.is_empty() {
         return Err(damaged(0, "the file is empty".to_string()));
     }
@@ -107,7 +107,7 @@ fn read_header(bytes: &[u8], plan: &str) -> Result<(Header, usize), JournalError
     };
     let line =
         std::str::from_utf8(&bytes[..first]).map_err(|_| damaged(0, "the file is not text".to_string()))?;
-    let header = Header::read(line)?;
+    let header = JournalHeader::read(line)?;
     if header.plan != plan {
         return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
     }

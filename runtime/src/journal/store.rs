@@ -14,8 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::JournalError;
-use super::format::Header;
-use super::read::Records;
+use super::format::JournalHeader;
+use super::read::JournalRecords;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
 
@@ -184,12 +184,12 @@ impl RunDir {
     }
 
     /// Reads only the first line of the journal.
-    pub fn header(&self) -> Result<Header, JournalError> {
+    pub fn header(&self) -> Result<JournalHeader, JournalError> {
         let path = self.journal();
         let file = File::open(&path).map_err(JournalError::read(&path))?;
         let mut line = String::new();
         BufReader::new(file).read_line(&mut line).map_err(JournalError::read(&path))?;
-        Header::read(line.trim_end())
+        JournalHeader::read(line.trim_end())
     }
 
     /// Reads another file of the run.
@@ -221,11 +221,11 @@ impl RunDir {
 
     /// Starts the journal of a new run. With `sync`, all other files of the run are synced before the header
     /// is written. The header is on disk together with the first record at the latest.
-    pub fn begin(&self, header: &Header, plan: &Plan, sync: bool) -> Result<Journal, JournalError> {
+    pub fn begin(&self, header: &JournalHeader, plan: &Plan, sync: bool) -> Result<Journal, JournalError> {
         let path = self.journal();
         let keys = Keys::new(plan);
         let line = header.write()?;
-        let recorded = Records::read(line.as_bytes(), &keys, &header.plan)?;
+        let recorded = JournalRecords::read(line.as_bytes(), &keys, &header.plan)?;
         let begun = OpenOptions::new().append(true).create_new(true).mode(0o600).open(&path);
         let mut file = begun.map_err(JournalError::not_started(&path))?;
         self.lock(&file)?;
@@ -250,15 +250,15 @@ impl RunDir {
     }
 
     /// Reads the journal. Another process may be writing it at the same time.
-    pub fn read(&self, stored: &StoredPlan) -> Result<Records, JournalError> {
+    pub fn read(&self, stored: &StoredPlan) -> Result<JournalRecords, JournalError> {
         let path = self.journal();
         tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
-        Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
+        JournalRecords::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
     }
 
     /// Opens the journal to continue it. An incomplete record at the end is cut off.
-    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, Records), JournalError> {
+    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, JournalRecords), JournalError> {
         let path = self.journal();
         let opened = OpenOptions::new().read(true).append(true).open(&path);
         let file = opened.map_err(JournalError::read(&path))?;

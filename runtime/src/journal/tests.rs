@@ -9,7 +9,7 @@ use dsl::value::{Batch, BatchSize, Type, Value};
 use engine::event::{Event, Fired, HookEnd, Outcome};
 use engine::inventory::{Inventory, Node, PackageManager};
 use engine::plan::{
-    Gate, Hook, Lanes, Plan, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
+    Gate, Lanes, Plan, PlanHook, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
 };
 use engine::problem::{Accepted, Failure, Finding};
 use indexmap::IndexMap;
@@ -50,7 +50,7 @@ pub(crate) fn plan() -> Plan {
         key: format!("workers/w1/{verb}"),
         action: verb.into(),
         traits: Arc::default(),
-        kind: if verb == "drain" { dsl::program::Kind::Drain } else { Default::default() },
+        kind: if verb == "drain" { dsl::program::VerbKind::Drain } else { Default::default() },
         text: verb.into(),
         node: Some("w1".into()),
         args: Arc::new([("within".to_string(), Value::Duration(600_000))].into()),
@@ -85,7 +85,7 @@ pub(crate) fn plan() -> Plan {
         questions: vec![],
         pools: Default::default(),
     };
-    let hook = Hook {
+    let hook = PlanHook {
         on: HookSubject::Node,
         when: HookEvent::Done,
         scope: Some(ScopeId(1)),
@@ -96,7 +96,7 @@ pub(crate) fn plan() -> Plan {
         brackets: Vec::new(),
         own_names: Vec::new(),
         implies_first_workers: false,
-        applications: None,
+        workloads: None,
         attachments: Vec::new(),
         attached: Vec::new(),
         idle_lines: Vec::new(),
@@ -181,8 +181,8 @@ fn stored() -> StoredPlan {
     }
 }
 
-fn header(plan: &str) -> Header {
-    Header {
+fn header(plan: &str) -> JournalHeader {
+    JournalHeader {
         run: "20261121-120305-4f2a".into(),
         cluster: "u-1".into(),
         host: "laptop".into(),
@@ -190,7 +190,7 @@ fn header(plan: &str) -> Header {
         started: "2026-11-21T12:03:05Z".into(),
         plan: plan.into(),
         seed: 7,
-        ..Header::default()
+        ..JournalHeader::default()
     }
 }
 
@@ -199,7 +199,7 @@ fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
     let root = tempfile::tempdir().unwrap();
     let folder = Store::new(root.path()).create("r").unwrap();
     let stored = stored();
-    let header = Header { clock: Some(50_000), ..header(&stored.digest) };
+    let header = JournalHeader { clock: Some(50_000), ..header(&stored.digest) };
     let mut journal = folder.begin(&header, &stored.plan, false).unwrap();
     let times = journal.times();
     for (at, now, time) in [(0, 50_300, 50_000), (10, 90_010, 90_010), (20, 90_500, 90_020)] {
@@ -274,9 +274,9 @@ fn events() -> Vec<(u64, Event)> {
         Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::Warned { node: Some("w2".into()), text: "no answer".into() },
         Event::ClusterChecked(Box::default()),
-        Event::CanarySoak(Box::new(engine::soak::Report {
+        Event::CanarySoak(Box::new(engine::soak::SoakReport {
             scope: ScopeId(0),
-            phase: engine::soak::Phase::Started,
+            phase: engine::soak::SoakPhase::Started,
             message: "soaking for 30m".into(),
             pods: Vec::new(),
             step: Some(StepId(0)),
@@ -300,18 +300,18 @@ fn events() -> Vec<(u64, Event)> {
             cause: Some(engine::stop::StopCause::Person),
         },
         Event::StepWaived { step: StepId(1), by: "ann".into(), why: "drained by hand".into(), gone: None },
-        Event::CommandSent(Box::new(engine::sent::Sent {
+        Event::CommandSent(Box::new(engine::sent_commands::Sent {
             step: None,
-            port: engine::sent::Port::Ssh,
+            port: engine::sent_commands::Port::Ssh,
             node: Some("w1".into()),
             command: "apt-mark hold kubelet".into(),
             root: true,
             unit: String::new(),
-            result: engine::sent::SentResult::Ok,
+            result: engine::sent_commands::SentResult::Ok,
             code: Some(0),
         })),
         Event::RetryAsked { step: StepId(1), by: "ann".into(), why: String::new() },
-        Event::NodeLeftOut { node: "w3".into(), by: "ann".into(), why: "its disk is broken".into() },
+        Event::NodeExcluded { node: "w3".into(), by: "ann".into(), why: "its disk is broken".into() },
         Event::RunAborted { by: "ann".into(), why: "another way".into() },
         Event::FindingAccepted(accepted()),
         Event::SettingsChanged(Box::new(engine::plan::NewSettings {
@@ -355,8 +355,8 @@ fn written() -> (tempfile::TempDir, RunDir, Vec<u8>) {
     (root, folder, bytes)
 }
 
-fn read(bytes: &[u8]) -> Result<Records, JournalError> {
-    Records::read(bytes, &Keys::new(&plan()), "d1")
+fn read(bytes: &[u8]) -> Result<JournalRecords, JournalError> {
+    JournalRecords::read(bytes, &Keys::new(&plan()), "d1")
 }
 
 #[test]
@@ -447,7 +447,7 @@ fn a_foreign_or_broken_file_is_refused_with_its_place() {
     assert!(message(b"hello\n").contains("not a journal header"));
     let text = String::from_utf8(bytes.clone()).unwrap();
     assert!(message(text.replacen("\"v\":1", "\"v\":2", 1).as_bytes()).contains("version 2"));
-    let other = Records::read(&bytes, &Keys::new(&plan()), "d2").unwrap_err().to_string();
+    let other = JournalRecords::read(&bytes, &Keys::new(&plan()), "d2").unwrap_err().to_string();
     assert!(other.contains("the journal belongs to another run"), "{other}");
     let lines: Vec<&str> = text.lines().collect();
     let without = [&lines[..4], &lines[5..]].concat().join("\n") + "\n";

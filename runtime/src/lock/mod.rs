@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::port::Ports;
 
 pub use self::file::{Holder, holder};

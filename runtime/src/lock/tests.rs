@@ -29,10 +29,10 @@ impl Clock for Leaping {
 struct NoShells;
 impl Shells for NoShells {
     fn on(&self, _: &str) -> Arc<dyn Shell> {
-        Arc::new(crate::real::Local)
+        Arc::new(crate::real::LocalHost)
     }
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(crate::real::Local)
+        Arc::new(crate::real::LocalHost)
     }
 }
 

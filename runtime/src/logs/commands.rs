@@ -5,39 +5,39 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::{Event, HookEnd};
 use engine::plan::{Plan, StepId};
-use engine::problem::{Failure, Reason};
+use engine::problem::{Failure, WaitReason};
 use futures::future::BoxFuture;
 use indexmap::IndexMap;
 
 use super::LogFile;
-use super::entry::{Entry, EntryKind};
-use super::explanation::{Explanation, NodeLog, Search};
+use super::entry::{EntryKind, LogEntry};
+use super::explanation::{NodeLog, Search, StopExplanation};
 use crate::session::Session;
 
 /// How many different failed reads a step keeps. The latest ones are closest to its failure.
 const MAX_FAILED_READS: usize = 8;
 
 tokio::task_local! {
-    static CURRENT: (Arc<CommandLog>, Origin);
+    static CURRENT: (Arc<CommandLog>, LogOrigin);
 }
 
 /// The work to which an entry belongs.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Origin {
+pub(crate) struct LogOrigin {
     /// `None` for a hook.
     pub(crate) step: Option<StepId>,
     pub(crate) is_undo: bool,
 }
 
-impl Origin {
-    fn of(step: StepId, is_undo: bool) -> Origin {
-        Origin { step: Some(step), is_undo }
+impl LogOrigin {
+    fn of(step: StepId, is_undo: bool) -> LogOrigin {
+        LogOrigin { step: Some(step), is_undo }
     }
 
-    fn current() -> Option<Origin> {
+    fn current() -> Option<LogOrigin> {
         CURRENT.try_with(|(_, origin)| *origin).ok()
     }
 }
@@ -65,11 +65,11 @@ pub(crate) struct CommandLog {
 #[derive(Default)]
 struct Evidence {
     /// The last failure of each read, by its host and its command line.
-    failed_reads: IndexMap<(Option<String>, String), Entry>,
+    failed_reads: IndexMap<(Option<String>, String), LogEntry>,
     /// By node and source.
     node_logs: IndexMap<(String, String), NodeLog>,
     /// What the step waits for, if that is a problem.
-    problem: Option<Reason>,
+    problem: Option<WaitReason>,
     is_undo: bool,
 }
 
@@ -85,15 +85,15 @@ impl CommandLog {
     /// Attributes the commands of some work to a step.
     pub(crate) fn attribute(
         self: &Arc<Self>,
-        origin: Origin,
+        origin: LogOrigin,
         work: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(CURRENT.scope((self.clone(), origin), work))
     }
 
     /// Logs a command that may have changed something. `entry` lacks the time and the step.
-    pub(crate) fn change(&self, entry: Entry) {
-        let origin = Origin::current().unwrap_or_default();
+    pub(crate) fn change(&self, entry: LogEntry) {
+        let origin = LogOrigin::current().unwrap_or_default();
 
         // The step has acted on those answers, for example by pulling a missing image.
         if !entry.failed
@@ -105,8 +105,8 @@ impl CommandLog {
     }
 
     /// Keeps a failed read until its step ends.
-    pub(crate) fn failed_read(&self, entry: Entry) {
-        let Some(origin) = Origin::current() else { return };
+    pub(crate) fn failed_read(&self, entry: LogEntry) {
+        let Some(origin) = LogOrigin::current() else { return };
         let key = (entry.host.clone(), entry.text.clone());
 
         let mut steps = self.steps();
@@ -120,7 +120,7 @@ impl CommandLog {
 
     /// Forgets the log of a unit whose whole output is logged now.
     pub(crate) fn unit_has_ended(&self, unit: &str) {
-        let Some(Origin { step, .. }) = Origin::current() else { return };
+        let Some(LogOrigin { step, .. }) = LogOrigin::current() else { return };
         if let Some(evidence) = self.steps().get_mut(&step) {
             evidence.node_logs.retain(|(_, source), _| source != unit);
         }
@@ -128,36 +128,38 @@ impl CommandLog {
 
     /// Logs what happens to the whole run.
     pub(crate) fn of_run(&self, text: String) {
-        self.write(self.dated(Origin::default(), Entry { kind: EntryKind::Run, text, ..Entry::default() }));
+        self.write(
+            self.dated(LogOrigin::default(), LogEntry { kind: EntryKind::Run, text, ..LogEntry::default() }),
+        );
     }
 
     /// Follows an event of the journal. Returns the problems that it reports, whose logs still have to be fetched.
-    pub(crate) fn note(self: &Arc<Self>, event: &Event) -> Vec<Explanation> {
+    pub(crate) fn note(self: &Arc<Self>, event: &Event) -> Vec<StopExplanation> {
         match event {
             Event::StepDone { step, .. } | Event::StepSkipped { step, .. } | Event::UndoDone { step } => {
                 self.steps().remove(&Some(*step));
             }
             Event::UndoStarted { step, .. } => self.steps().entry(Some(*step)).or_default().is_undo = true,
             Event::StepWaiting { step, reason, .. } => {
-                let is_problem = reason.culprit.is_some() || !reason.causes().is_empty();
+                let is_problem = reason.root_cause.is_some() || !reason.causes().is_empty();
                 self.steps().entry(Some(*step)).or_default().problem = is_problem.then(|| reason.clone());
             }
 
             Event::AttemptFailed { step, attempt, failure, .. } => {
-                return vec![self.retried(Origin::of(*step, false), *attempt, failure)];
+                return vec![self.retried(LogOrigin::of(*step, false), *attempt, failure)];
             }
             Event::UndoRetried { step, attempt, failure, .. } => {
-                return vec![self.retried(Origin::of(*step, true), *attempt, failure)];
+                return vec![self.retried(LogOrigin::of(*step, true), *attempt, failure)];
             }
             Event::StepFailed { step, failure, .. } => {
-                return vec![self.stopped(Origin::of(*step, false), "failed", failure)];
+                return vec![self.stopped(LogOrigin::of(*step, false), "failed", failure)];
             }
             Event::UndoFailed { step, failure } => {
-                return vec![self.stopped(Origin::of(*step, true), "failed", failure)];
+                return vec![self.stopped(LogOrigin::of(*step, true), "failed", failure)];
             }
             Event::HookEnded { fired, end: HookEnd::Stopped(why) | HookEnd::Failed(why) } => {
                 let result = format!("hook `{}` failed", self.plan.hooks[fired.hook as usize].text);
-                return vec![self.stopped(Origin::default(), &result, &Failure::last(why.clone()))];
+                return vec![self.stopped(LogOrigin::default(), &result, &Failure::last(why.clone()))];
             }
             Event::HookEnded { .. } => drop(self.steps().remove(&None)),
 
@@ -173,7 +175,7 @@ impl CommandLog {
     }
 
     /// Explains a failure that kup retries. Later attempts usually repeat the first one, so they get no logs.
-    fn retried(self: &Arc<Self>, origin: Origin, attempt: u32, failure: &Failure) -> Explanation {
+    fn retried(self: &Arc<Self>, origin: LogOrigin, attempt: u32, failure: &Failure) -> StopExplanation {
         let mut node_logs = Vec::new();
         if let Some(evidence) = self.steps().get_mut(&origin.step) {
             self.write_failed_reads(evidence);
@@ -183,27 +185,27 @@ impl CommandLog {
             }
         }
 
-        let entry = Entry {
+        let entry = LogEntry {
             stdout: String::new(),
-            ..Entry::of_failure(&format!("attempt {attempt} failed"), failure)
+            ..LogEntry::of_failure(&format!("attempt {attempt} failed"), failure)
         };
-        Explanation { log: self.clone(), origin, entry, node_logs, search: Search::Nowhere }
+        StopExplanation { log: self.clone(), origin, entry, node_logs, search: Search::Nowhere }
     }
 
-    fn stopped(self: &Arc<Self>, origin: Origin, result: &str, failure: &Failure) -> Explanation {
+    fn stopped(self: &Arc<Self>, origin: LogOrigin, result: &str, failure: &Failure) -> StopExplanation {
         let mut evidence = self.steps().remove(&origin.step).unwrap_or_default();
         self.write_failed_reads(&mut evidence);
-        let entry = Entry::of_failure(result, failure);
+        let entry = LogEntry::of_failure(result, failure);
 
         // The logs of Kubernetes do not explain a user's command, and a node's journals add little to a known error.
         let kind = origin.step.map(|id| self.plan.step(id).kind);
         let is_explained = !failure.output.is_empty() || !evidence.node_logs.is_empty();
         let search = match (kind, &entry.host) {
-            (None | Some(Kind::Command | Kind::Query), _) => Search::Nowhere,
+            (None | Some(VerbKind::Command | VerbKind::Query), _) => Search::Nowhere,
             (_, Some(node)) if !is_explained => Search::Node(node.clone()),
             _ => Search::Cluster,
         };
-        Explanation {
+        StopExplanation {
             log: self.clone(),
             origin,
             entry,
@@ -213,13 +215,13 @@ impl CommandLog {
     }
 
     /// Explains the waits that a pause has interrupted, so that they never fail.
-    fn open_waits(self: &Arc<Self>) -> Vec<Explanation> {
+    fn open_waits(self: &Arc<Self>) -> Vec<StopExplanation> {
         let mut waits = Vec::new();
         for (step, evidence) in self.steps().iter_mut() {
             if let Some(reason) = evidence.problem.take() {
                 let failure =
-                    Failure { culprit: reason.culprit.clone(), ..Failure::last(reason.to_string()) };
-                waits.push((Origin { step: *step, is_undo: evidence.is_undo }, failure));
+                    Failure { root_cause: reason.root_cause.clone(), ..Failure::last(reason.to_string()) };
+                waits.push((LogOrigin { step: *step, is_undo: evidence.is_undo }, failure));
             }
         }
         waits.iter().map(|(origin, failure)| self.stopped(*origin, "still waiting", failure)).collect()
@@ -239,7 +241,7 @@ impl CommandLog {
         earlier.is_none_or(|earlier| now > earlier + within)
     }
 
-    pub(super) fn write(&self, entry: Entry) {
+    pub(super) fn write(&self, entry: LogEntry) {
         // An entry has only strings and numbers, so this cannot fail.
         if let Ok(line) = serde_json::to_string(&entry.cleaned(&self.session.secrets)) {
             self.file.append(&(line + "\n"));
@@ -247,8 +249,8 @@ impl CommandLog {
     }
 
     /// Adds the time and the step to an entry.
-    pub(super) fn dated(&self, Origin { step, is_undo }: Origin, entry: Entry) -> Entry {
-        Entry {
+    pub(super) fn dated(&self, LogOrigin { step, is_undo }: LogOrigin, entry: LogEntry) -> LogEntry {
+        LogEntry {
             time: u64::try_from(self.session.ports.clock.wall().as_millis()).unwrap_or(u64::MAX),
             step: step.map(|id| self.plan.step(id).key.clone()),
             node: step.and_then(|id| self.plan.subject(id)).map(str::to_string),

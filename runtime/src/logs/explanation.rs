@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 
-use super::commands::{CommandLog, Origin};
-use super::entry::{Entry, EntryKind};
+use super::commands::{CommandLog, LogOrigin};
+use super::entry::{EntryKind, LogEntry};
 use crate::command_line::describe;
 use crate::port::Command;
 use crate::session::Session;
@@ -29,10 +29,10 @@ pub struct NodeLog {
 pub type FindLogs = for<'a> fn(&'a Session, Option<&'a str>) -> BoxFuture<'a, Vec<NodeLog>>;
 
 /// The reason why a step has stopped. It is also written if kup stops waiting for the logs.
-pub(crate) struct Explanation {
+pub(crate) struct StopExplanation {
     pub(super) log: Arc<CommandLog>,
-    pub(super) origin: Origin,
-    pub(super) entry: Entry,
+    pub(super) origin: LogOrigin,
+    pub(super) entry: LogEntry,
     /// The logs that the verb has named.
     pub(super) node_logs: Vec<NodeLog>,
     pub(super) search: Search,
@@ -46,7 +46,7 @@ pub(super) enum Search {
     Node(String),
 }
 
-impl Explanation {
+impl StopExplanation {
     /// Fetches the logs, and writes them.
     pub(crate) async fn write(mut self, find: Option<FindLogs>) {
         if let Some(find) = find {
@@ -75,7 +75,7 @@ impl Explanation {
     }
 
     /// Returns the entry for the log of a node, or for the reason why it is missing.
-    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<Entry> {
+    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<LogEntry> {
         let session = &self.log.session;
         let shell = session.ports.shells.on(&session.inventory.nodes.get(node)?.ssh);
         let ended = tokio::select! {
@@ -85,15 +85,15 @@ impl Explanation {
         };
 
         let entry = match ended {
-            Ok(output) => Entry::of_output(&output, command.sensitive),
-            Err(result) => Entry { result, failed: true, ..Entry::default() },
+            Ok(output) => LogEntry::of_output(&output, command.sensitive),
+            Err(result) => LogEntry { result, failed: true, ..LogEntry::default() },
         };
         let (text, _) = describe(session, command);
-        Some(Entry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
+        Some(LogEntry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
     }
 }
 
-impl Drop for Explanation {
+impl Drop for StopExplanation {
     fn drop(&mut self) {
         self.log.write(self.log.dated(self.origin, std::mem::take(&mut self.entry)));
     }

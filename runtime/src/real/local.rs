@@ -15,23 +15,23 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use super::ssh::quote;
 use crate::file;
 use crate::journal::sync;
-use crate::port::{Command, EncryptingWriter, Encryption, Obstacle, Output, Shell, ShellError};
+use crate::port::{Command, EncryptingWriter, Encryption, Output, Shell, ShellError, SshObstacle};
 
 const HERE: &str = "this machine";
 
 /// Runs commands on the local host.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Local;
+pub struct LocalHost;
 
 #[async_trait]
-impl Shell for Local {
+impl Shell for LocalHost {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let words = quote::words(command, rustix::process::geteuid().is_root())?;
         let unreachable = |e: io::Error| ShellError::Unreachable {
             host: HERE.to_string(),
             reason: e.to_string(),
             by_hand: String::new(),
-            obstacle: Obstacle::NoAnswer,
+            obstacle: SshObstacle::NoAnswer,
         };
         let lost = |e: io::Error| ShellError::Lost { host: HERE.to_string(), reason: e.to_string() };
         let mut child = tokio::process::Command::new("env")
@@ -174,11 +174,11 @@ mod tests {
         let hostile = ["a b", "it's", "$(id)", "`id`", "", "\n", "ü", "*", "--", "\\"];
         let mut argv = vec!["printf", "<%s>"];
         argv.extend(hostile);
-        let output = Local.run(&Command::read(argv).with_env("X", "1 2")).await.unwrap();
+        let output = LocalHost.run(&Command::read(argv).with_env("X", "1 2")).await.unwrap();
         assert_eq!(output.stdout, hostile.map(|w| format!("<{w}>")).concat());
         let mut cat = Command::read(["sh", "-c", "cat; echo $LC_ALL; kill -9 $$"]);
         cat.stdin = vec![b'x'; 200_000];
-        let output = Local.run(&cat).await.unwrap();
+        let output = LocalHost.run(&cat).await.unwrap();
         assert_eq!((output.code, output.stdout.len()), (137, 200_000 + 2));
     }
 
@@ -187,12 +187,12 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a b");
         let name = path.to_str().unwrap();
-        assert_eq!(Local.read(name).await.unwrap(), None);
-        Local.write(name, b"one", 0o640).await.unwrap();
-        assert_eq!(Local.read(name).await.unwrap().unwrap(), b"one");
+        assert_eq!(LocalHost.read(name).await.unwrap(), None);
+        LocalHost.write(name, b"one", 0o640).await.unwrap();
+        assert_eq!(LocalHost.read(name).await.unwrap().unwrap(), b"one");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
         let copy = folder.path().join("copy");
-        assert_eq!(Local.fetch(name, &copy, None).await.unwrap(), 3);
+        assert_eq!(LocalHost.fetch(name, &copy, None).await.unwrap(), 3);
         assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2);
     }

@@ -13,16 +13,16 @@ use std::sync::Arc;
 
 pub use clock::SystemClock;
 pub use cluster::{
-    Cluster, Connect, ConnectError, Endpoint, ToolAccess, connect, connect_inside, endpoint_of, for_run,
+    ClusterClient, Connect, ConnectError, Endpoint, ToolAccess, connect, connect_inside, endpoint_of, for_run,
 };
-pub use local::Local;
+pub use local::LocalHost;
 pub use secret_sources::LocalSecrets;
 pub use ssh::{Passwords, Ssh, SshOptions};
 
 use crate::port::{HttpClient, Ports};
 
 /// Creates the real ports.
-pub fn ports(cluster: Option<Cluster>, ssh: SshOptions) -> Ports {
+pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
     let (kube, server) = cluster.map(|cluster| (cluster.client, cluster.server)).unzip();
     Ports {
         kube,

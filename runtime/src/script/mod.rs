@@ -45,11 +45,11 @@ pub const NAMES: [&str; 9] =
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScriptResult {
     /// The script makes a request. Its answer is added to the earlier ones for the next call.
-    Wants(Request),
+    Wants(ScriptRequest),
     /// The script has a verdict.
     Decided {
         /// The verdict.
-        verdict: Verdict,
+        verdict: ScriptVerdict,
         /// The messages that the script printed.
         said: Vec<String>,
     },
@@ -59,7 +59,7 @@ pub enum ScriptResult {
 
 /// The verdict of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ScriptVerdict {
     /// The run may continue. The text is a message and may be empty.
     Go(String),
     /// The run must wait.
@@ -73,20 +73,20 @@ pub enum Verdict {
     Stop(String),
 }
 
-impl Verdict {
+impl ScriptVerdict {
     /// Changes the text.
-    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> Verdict {
+    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> ScriptVerdict {
         match self {
-            Verdict::Go(text) => Verdict::Go(change(text)),
-            Verdict::Wait { reason, again } => Verdict::Wait { reason: change(reason), again },
-            Verdict::Stop(reason) => Verdict::Stop(change(reason)),
+            ScriptVerdict::Go(text) => ScriptVerdict::Go(change(text)),
+            ScriptVerdict::Wait { reason, again } => ScriptVerdict::Wait { reason: change(reason), again },
+            ScriptVerdict::Stop(reason) => ScriptVerdict::Stop(change(reason)),
         }
     }
 }
 
 /// A request of a script. Requests never change the cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Request {
+pub enum ScriptRequest {
     /// An HTTP request.
     Http {
         /// Whether the request is a POST instead of a GET.
@@ -104,7 +104,7 @@ pub enum Request {
 
 /// The answer to a request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Answer {
+pub struct ScriptAnswer {
     /// The HTTP status, or 0 if there was no answer.
     pub status: u16,
     /// The body. It is truncated if it is too long.
@@ -117,7 +117,7 @@ pub struct Answer {
     pub error: String,
 }
 
-impl Answer {
+impl ScriptAnswer {
     /// Returns why the request has failed.
     pub(crate) fn problem(&self) -> String {
         if self.error.is_empty() { format!("HTTP status {}", self.status) } else { self.error.clone() }
@@ -151,7 +151,7 @@ pub(crate) fn posts(text: &str) -> bool {
 
 /// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the
 /// sandbox limits.
-pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Answer]) -> ScriptResult {
+pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[ScriptAnswer]) -> ScriptResult {
     if answers.len() > MAX_REQUESTS {
         return ScriptResult::Broken(format!("it made more than {MAX_REQUESTS} requests"));
     }

@@ -13,12 +13,12 @@ fn variables() -> IndexMap<String, Value> {
     ])
 }
 
-fn told(text: &str, answers: &[Answer], expect: Expect) {
+fn told(text: &str, answers: &[ScriptAnswer], expect: Expect) {
     expect.assert_eq(&format!("{:?}", run(text, &variables(), answers)));
 }
 
-fn answer(status: u16, body: &str) -> Answer {
-    Answer { status, body: body.into(), ..Answer::default() }
+fn answer(status: u16, body: &str) -> ScriptAnswer {
+    ScriptAnswer { status, body: body.into(), ..ScriptAnswer::default() }
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
     told(text, &answers, expect![[r#"Wants(Kube("/api/v1/nodes/w1"))"#]]);
     answers.push(answer(200, r#"{"metadata":{"name":"w1"}}"#));
     told(text, &answers, expect![[r#"Decided { verdict: Go("w1"), said: [] }"#]]);
-    let error = Answer { error: "connection refused".into(), ..Answer::default() };
+    let error = ScriptAnswer { error: "connection refused".into(), ..ScriptAnswer::default() };
     told(
         text,
         &[error],

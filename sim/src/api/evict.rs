@@ -13,7 +13,7 @@ use super::{Answer, respond};
 use crate::node::symptoms::operator_budget;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
-use crate::store::Kind;
+use crate::store::ObjectKind;
 use crate::store::kind::KINDS;
 use crate::world::deletion::mark_deleted;
 use crate::world::{FaultKind, World};
@@ -103,10 +103,10 @@ fn is_last_ready(world: &World, object: &Value) -> bool {
         return false;
     }
 
-    let application = application_of(world, object);
+    let workload = workload_of(world, object);
     let pods = world.store.list_in("pods", object::namespace(object));
     let mut others = pods.filter(|other| {
-        application_of(world, other) == application
+        workload_of(world, other) == workload
             && object::name(other) != object::name(object)
             && !object::terminating(other)
     });
@@ -114,7 +114,7 @@ fn is_last_ready(world: &World, object: &Value) -> bool {
 }
 
 /// Returns the reference to the Deployment of a pod, or else to its controller. In a rollout, a Deployment has two ReplicaSets.
-fn application_of<'w>(world: &'w World, pod: &'w Value) -> Option<&'w Value> {
+fn workload_of<'w>(world: &'w World, pod: &'w Value) -> Option<&'w Value> {
     let owner = object::controller(pod)?;
     if object::text(owner, "kind") == "ReplicaSet"
         && let Some(set) = world.store.get("replicasets", object::namespace(pod), object::text(owner, "name"))
@@ -159,7 +159,8 @@ fn needs_permission(budget: &Value, object: &Value) -> bool {
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
     let name = object::name(budget);
     let count = |field: &str| object::count(budget, field);
-    let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
+    let forbidden =
+        |why: &str| Err(ApiError::forbidden(ObjectKind::built_in("poddisruptionbudgets"), name, why));
     if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         let mut refusal = too_many(name, "is still being processed by the server.");
         refusal.details["retryAfterSeconds"] = json!(10);

@@ -18,7 +18,7 @@ use super::selector::Selector;
 use super::target::Target;
 use super::{Answer, Server, body, respond};
 use crate::object;
-use crate::store::{Change, ChangeKind, Kind, Version};
+use crate::store::{ChangeKind, ObjectChange, ObjectKind, ObjectVersion};
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
@@ -119,7 +119,7 @@ impl Watch {
 
     /// Converts a change to the event of this watch. If an object no longer matches the selectors, the event
     /// is a deletion.
-    fn event_of(&self, world: &World, change: &Change) -> Option<io::Result<String>> {
+    fn event_of(&self, world: &World, change: &ObjectChange) -> Option<io::Result<String>> {
         let change = (change.resource == self.target.kind.resource).then(|| change.read())?;
         let exists = change.kind != ChangeKind::Deleted;
         // kup watches all pods, and the old object of a change is expensive.
@@ -140,7 +140,12 @@ impl Watch {
     }
 }
 
-fn object_event(start: &str, world: &World, kind: &Kind, version: &Version) -> io::Result<String> {
+fn object_event(
+    start: &str,
+    world: &World,
+    kind: &ObjectKind,
+    version: &ObjectVersion,
+) -> io::Result<String> {
     Ok(body::object_between(start, world, kind, version, "}\n"))
 }
 

@@ -3,7 +3,7 @@
 use indoc::{formatdoc, indoc};
 use serde_json::{Value, json};
 
-use crate::world::layout::Layout;
+use crate::world::layout::KubeadmLayout;
 
 /// Returns the kube-proxy of kubeadm.
 pub(super) fn kube_proxy(version: &str) -> Vec<Value> {
@@ -69,7 +69,7 @@ pub(super) fn rke2(coredns: &str) -> Vec<Value> {
     vec![with_spec(canal, network_spec()), with_spec(dns, json!({"replicas": 2}))]
 }
 
-/// Returns kube-proxy, as sig-windows-tools deploys it, and an application.
+/// Returns kube-proxy, as sig-windows-tools deploys it, and a workload.
 pub(super) fn windows(version: &str) -> Vec<Value> {
     let image = format!("sigwindowstools/kube-proxy:{version}-flannel-hostprocess");
     let proxy_spec = json!({
@@ -157,8 +157,8 @@ pub(super) fn services(net: &str, dns: &str) -> Vec<Value> {
 }
 
 /// Returns the ConfigMaps of kubeadm. `etcd` has the lines of this section in the ClusterConfiguration.
-pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &Layout) -> Vec<Value> {
-    let Layout { certificates, api_port, ipv6 } = layout;
+pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &KubeadmLayout) -> Vec<Value> {
+    let KubeadmLayout { certificates, api_port, ipv6 } = layout;
     let pods = if *ipv6 { "fd00:244::/56" } else { "10.244.0.0/16" };
     let services = if *ipv6 { "fd00:96::/112" } else { "10.96.0.0/12" };
     let configuration = formatdoc! {"

@@ -1,12 +1,12 @@
 //! Adds the hosts of a shape to the world, each with its role and its programs.
 
-use crate::node::install::Role;
+use crate::node::install::MachineRole;
 use crate::node::static_pods::{first_static_pods, hash};
 use crate::node::{cgroups, container_runtime, kubespray, self_built, windows};
 use crate::release::Release;
-use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Pool, Shape, System};
-use crate::world::etcd::Data;
-use crate::world::layout::Layout;
+use crate::shape::{Components, Distribution, EtcdLayout, EtcdPlace, PackageManager, Pool, Shape, System};
+use crate::world::etcd::MemberData;
+use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
 use crate::world::packages::CRI_TOOLS;
@@ -18,8 +18,8 @@ pub(super) fn add_hosts(world: &mut World) {
     let version = world.shape.version.clone();
     let etcd = world.shape.has_stacked_etcd();
     let (role, mut names) = match world.shape.has_cluster() {
-        true => (Role::ControlPlane { etcd }, world.shape.control_plane_names()),
-        false => (Role::Host, world.shape.hosts.clone()),
+        true => (MachineRole::ControlPlane { etcd }, world.shape.control_plane_names()),
+        false => (MachineRole::Host, world.shape.hosts.clone()),
     };
     // A managed cluster has a control plane too, but the API does not show it.
     names.extend(world.shape.managed.map(|_| "cp1".to_string()));
@@ -32,8 +32,8 @@ pub(super) fn add_hosts(world: &mut World) {
     let release = Release::parse_or_default(&version);
     let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
     for (number, name) in (11..).zip(world.shape.etcd_hosts()) {
-        add_node(world, &name, Role::Etcd, etcd.packages, &version);
-        world.etcd.join(&name, tag, Layout::of(&world.shape).address(250, number));
+        add_node(world, &name, MachineRole::Etcd, etcd.packages, &version);
+        world.etcd.join(&name, tag, KubeadmLayout::of(&world.shape).address(250, number));
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
     let version = version.or(pool.version.as_deref()).unwrap_or(&world.shape.version).to_string();
     let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
     let first = world.nodes.get(&pool.node(0)).map(|node| node.machine_id.clone());
-    let node = add_node(world, name, Role::Worker, pool.packages, &version);
+    let node = add_node(world, name, MachineRole::Worker, pool.packages, &version);
     let usual = || Packages::usual_updates(pool.packages, index + 1);
     node.packages.updates = pool.updates.clone().unwrap_or_else(usual);
     if pool.os == System::Windows {
@@ -79,13 +79,13 @@ fn set_facts(node: &mut Node, pool: &Pool) {
 fn add_node<'w>(
     world: &'w mut World,
     name: &str,
-    role: Role,
+    role: MachineRole,
     packages: PackageManager,
     version: &str,
 ) -> &'w mut Node {
     let seed = world.random.bits();
     let index = world.nodes.get_index_of(name).unwrap_or(world.nodes.len());
-    let mut node = Node::new(name, index, role, packages, version, seed, Layout::of(&world.shape));
+    let mut node = Node::new(name, index, role, packages, version, seed, KubeadmLayout::of(&world.shape));
     add_earlier_upgrades(&world.shape, &mut node);
     install_programs(&world.shape, &mut node, version);
     if node.control_plane {
@@ -145,9 +145,9 @@ fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
 /// Starts etcd, the static pods and the program for the virtual address.
 fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
     let release = Release::parse_or_default(version);
-    node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(Member::Service);
+    node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(EtcdLayout::Service);
     if node.etcd_service {
-        Data::FIRST.write(&mut node.files, ETCD_DATA_DIR);
+        MemberData::FIRST.write(&mut node.files, ETCD_DATA_DIR);
     }
     if node.etcd || node.etcd_service {
         world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());

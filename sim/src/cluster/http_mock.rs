@@ -15,7 +15,7 @@ impl Cluster {
 }
 
 impl HttpMock for Cluster {
-    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<script::Answer> {
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<script::ScriptAnswer> {
         let mut world = lock(&self.world);
         let request = format!("{method} {url}");
         let index = world.shape.answers.iter().rposition(|answer| {
@@ -35,9 +35,11 @@ impl HttpMock for Cluster {
         let answer = &world.shape.answers[index];
         let text = answer.output.clone();
         Some(match answer.code {
-            0 => script::Answer { status: 200, body: text, ..Default::default() },
-            status @ 100..600 => script::Answer { status: status as u16, body: text, ..Default::default() },
-            _ => script::Answer { error: text, ..Default::default() },
+            0 => script::ScriptAnswer { status: 200, body: text, ..Default::default() },
+            status @ 100..600 => {
+                script::ScriptAnswer { status: status as u16, body: text, ..Default::default() }
+            }
+            _ => script::ScriptAnswer { error: text, ..Default::default() },
         })
     }
 }

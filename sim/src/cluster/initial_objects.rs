@@ -18,9 +18,9 @@ use crate::node::registration::add_nodes;
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, Shape, System};
-use crate::store::{ChangeKind, Key};
+use crate::store::{ChangeKind, ObjectKey};
 use crate::world::World;
-use crate::world::layout::Layout;
+use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::image;
 
 /// Fills the store after the nodes and static pods have been created. All pods are Ready afterwards.
@@ -65,7 +65,7 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
         let changes = world.store.changes_after(before).into_iter().flatten();
         let new = changes.filter(|change| change.resource == "pods" && change.kind == ChangeKind::Added);
         let new = new.filter(|change| !controllers.has_created(change));
-        let pending: BTreeSet<Key> = new
+        let pending: BTreeSet<ObjectKey> = new
             .map(|change| change.read().object().clone())
             .filter(|p| !pod::node(p).is_empty() && pod::phase(p) == "Pending")
             .map(|p| object::key(&p))
@@ -99,7 +99,7 @@ fn config_maps(world: &World) -> Vec<Value> {
         return Vec::new();
     }
     let endpoints = lines(world.etcd.members.values().map(|member| format!("    - {}", member.endpoint())));
-    let layout = Layout::of(&world.shape);
+    let layout = KubeadmLayout::of(&world.shape);
     let external = external_etcd(&endpoints, &layout.certificates);
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
@@ -128,7 +128,7 @@ fn apiserver_endpoints(world: &World) -> Value {
             "labels": {"kubernetes.io/service-name": "kubernetes"},
         },
         "endpoints": endpoints,
-        "ports": [{"name": "https", "port": Layout::of(&world.shape).api_port, "protocol": "TCP"}],
+        "ports": [{"name": "https", "port": KubeadmLayout::of(&world.shape).api_port, "protocol": "TCP"}],
     })
 }
 

@@ -22,8 +22,8 @@ use crate::faults::{self, missed, repairs};
 use crate::node::etcd_service;
 use crate::node::kubelet_sync::{self, node_status, pods};
 use crate::random::Random;
-use crate::shape::{Answer, PackageManager, Shape};
-use crate::world::managed::Managed;
+use crate::shape::{CommandAnswer, PackageManager, Shape};
+use crate::world::managed::ProviderState;
 use crate::world::{Fault, Node, Shared, World, lock};
 use crate::{api, controllers};
 
@@ -64,7 +64,7 @@ impl Cluster {
             let dnf = |node: &&mut Node| node.packages.manager == PackageManager::Dnf;
             world.nodes.values_mut().filter(dnf).for_each(|node| node.packages.lock());
         }
-        world.managed = world.shape.managed.map(|provider| Managed::new(&world, provider));
+        world.managed = world.shape.managed.map(|provider| ProviderState::new(&world, provider));
         etcd_service::set_up(&mut world);
         node_status::begin(&mut world);
         let controllers = initial_objects::create(&mut world);
@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Adds faults and answers while the cluster is running.
-    pub fn add(&self, faults: &[Fault], answers: &[Answer]) {
+    pub fn add(&self, faults: &[Fault], answers: &[CommandAnswer]) {
         let mut world = lock(&self.world);
         faults.iter().for_each(|fault| faults::add(&mut world, fault));
         world.shape.answers.extend_from_slice(answers);
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Returns the answers that no command or request has received.
-    pub fn unused_answers(&self) -> Vec<Answer> {
+    pub fn unused_answers(&self) -> Vec<CommandAnswer> {
         let world = lock(&self.world);
         let unused =
             world.shape.answers.iter().enumerate().filter(|(index, _)| !world.used_answers.contains(index));

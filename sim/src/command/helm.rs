@@ -8,11 +8,11 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use crate::api::server_side_apply;
-use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::workload::template_hash;
 use crate::object;
-use crate::shape::Release as InitialRelease;
-use crate::world::helm::{Key, Revision};
+use crate::shape::HelmRelease as InitialRelease;
+use crate::world::helm::{ReleaseKey, Revision};
 use crate::world::{Shared, World, lock};
 
 const UNREACHABLE: &str = "Kubernetes cluster unreachable: Get \"https://api.sim:6443/version\": dial tcp \
@@ -49,7 +49,7 @@ pub(super) async fn helm(
     read: impl Fn(&str) -> Option<String>,
 ) -> ToolResult {
     let all: Vec<&str> = argv.iter().map(String::as_str).collect();
-    let args = Args::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
+    let args = ToolArgs::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
     if !lock(&world).api_up() {
         return Err(error(UNREACHABLE));
     }
@@ -76,7 +76,7 @@ pub(super) async fn helm(
 }
 
 /// Reads and merges the files of `--values`.
-fn read_values(args: &Args<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
+fn read_values(args: &ToolArgs<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
     let mut values = Value::Null;
     for file in args.values(&["--values"]) {
         let text = read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
@@ -88,7 +88,7 @@ fn read_values(args: &Args<'_>, read: impl Fn(&str) -> Option<String>) -> Result
 }
 
 /// Deploys a copy of the revision with the number `to`.
-async fn roll_back(world: &Shared, key: &Key, history: Vec<Revision>, to: &str) -> ToolResult {
+async fn roll_back(world: &Shared, key: &ReleaseKey, history: Vec<Revision>, to: &str) -> ToolResult {
     let old = history.into_iter().zip(1..).find(|(_, number)| to.parse() == Ok(*number));
     let (old, _): (_, usize) = old.ok_or_else(|| error(format!("release has no {to} version")))?;
     let revision = Revision { status: "pending-rollback", updated: lock(world).clock.stamp(), ..old };
@@ -96,7 +96,7 @@ async fn roll_back(world: &Shared, key: &Key, history: Vec<Revision>, to: &str) 
     Ok(success("Rollback was a success! Happy Helming!\n"))
 }
 
-async fn uninstall(world: &Shared, key: &Key) -> ToolResult {
+async fn uninstall(world: &Shared, key: &ReleaseKey) -> ToolResult {
     tokio::time::sleep(RENDER_TIME).await;
     let mut world = lock(world);
     let revisions = world.releases.remove(key).ok_or_else(|| error(NOT_FOUND))?;
@@ -106,7 +106,7 @@ async fn uninstall(world: &Shared, key: &Key) -> ToolResult {
     Ok(success(format!("release \"{}\" uninstalled\n", key.1)))
 }
 
-async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: Value) -> ToolResult {
+async fn upgrade(world: &Shared, key: &ReleaseKey, chart: &str, version: &str, values: Value) -> ToolResult {
     if lock(world).store.get("namespaces", "", &key.0).is_none() {
         return Err(error(format!(
             "INSTALLATION FAILED: create: failed to create: namespaces \"{namespace}\" not found",
@@ -143,7 +143,7 @@ async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: 
 }
 
 /// Adds a pending revision, creates its objects after a while, and marks it as deployed.
-async fn deploy(world: &Shared, key: &Key, revision: Revision, description: &str) {
+async fn deploy(world: &Shared, key: &ReleaseKey, revision: Revision, description: &str) {
     let index = lock(world).releases.get(key).map_or(0, Vec::len);
     lock(world).releases.entry(key.clone()).or_default().push(revision);
     tokio::time::sleep(RENDER_TIME).await;
@@ -159,7 +159,7 @@ async fn deploy(world: &Shared, key: &Key, revision: Revision, description: &str
 }
 
 /// Renders a revision, and creates or updates its objects in the cluster.
-fn send(world: &mut World, key: &Key, revision: &Revision) {
+fn send(world: &mut World, key: &ReleaseKey, revision: &Revision) {
     let now = world.clock.stamp();
     for (resource, mut object) in render(key, revision) {
         server_side_apply::set_manager(&mut object, "helm", &now);
@@ -174,7 +174,7 @@ fn send(world: &mut World, key: &Key, revision: &Revision) {
 }
 
 /// Returns the rendered objects of a revision, with their resources.
-fn render((namespace, release): &Key, revision: &Revision) -> [(&'static str, Value); 2] {
+fn render((namespace, release): &ReleaseKey, revision: &Revision) -> [(&'static str, Value); 2] {
     let Revision { chart, version, values, .. } = revision;
     let image = format!("charts/{chart}:v{}", version.trim_start_matches('v'));
     let workload = |kind: &str, name: &str| {

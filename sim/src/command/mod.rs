@@ -12,6 +12,7 @@ mod dnf;
 mod dns;
 mod downloaded;
 mod dpkg;
+mod ensure;
 mod etcd;
 mod file_changes;
 mod file_states;
@@ -20,7 +21,6 @@ mod installation;
 mod journalctl;
 mod kubeadm;
 mod kubectl;
-mod named;
 mod node_test;
 mod old_packages;
 mod pod_logs;
@@ -120,7 +120,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     }
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
-        _ if !process.is_user && named::names(argv).is_some() => return None,
+        _ if !process.is_user && ensure::names(argv).is_some() => return None,
         ["update-grub"] | ["grubby", ..] => process.on(|n| cgroups::configure_boot(n, argv)),
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => process.on(|n| success(cgroups::file_system(n))),
         ["sh", "-c", _, "kup-ask", file, "containerd", args @ ..] => {
@@ -188,8 +188,8 @@ fn run_file_command(process: &Process, argv: &[&str], command: &Command) -> Opti
 fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) -> BoxFuture<'a, ToolResult> {
     async move {
         let Some((&program, args)) = argv.split_first() else { return Ok(not_found(argv)) };
-        if let Some(names) = named::names(argv).filter(|_| !process.is_user) {
-            return named::run(process, argv, names, command).boxed().await;
+        if let Some(names) = ensure::names(argv).filter(|_| !process.is_user) {
+            return ensure::run(process, argv, names, command).boxed().await;
         }
         if let Some((name, version)) = process.on(|n| crate::node::rancher::version_of(n, program)) {
             return rancher::binary(process, &name, &version, args).await;

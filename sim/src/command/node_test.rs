@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 use crate::cli::{ToolResult, failure, success};
 use crate::node::container_runtime;
-use crate::node::network::{self, Connection};
+use crate::node::network::{self, ConnectResult};
 use crate::node::process::Process;
-use crate::node::symptoms::{silent_losses, swap};
+use crate::node::symptoms::{node_regressions, swap};
 use crate::world::FaultKind;
 use crate::world::node::CRICTL;
 
@@ -29,13 +29,13 @@ pub(super) async fn host(process: &Process) -> ToolResult {
         let node = &world.nodes[&process.node];
         let mut said =
             "mount / ext4\nmtu eth0 1500\nport\nroute default static\nservice kubelet running\n".to_string();
-        if !silent_losses::has(node, FaultKind::LostMount) {
+        if !node_regressions::has(node, FaultKind::LostMount) {
             said.push_str("mount /var/lib/containerd xfs\n");
         }
         if node.files.text("/etc/fstab").is_some_and(|fstab| fstab.contains(" /var/lib/containerd ")) {
             said.push_str("at-boot /var/lib/containerd enabled\n");
         }
-        let state = if silent_losses::has(node, FaultKind::FailedService) { "failed" } else { "active" };
+        let state = if node_regressions::has(node, FaultKind::FailedService) { "failed" } else { "active" };
         let _ = writeln!(said, "service iscsid {state}");
         let _ = writeln!(said, "system swap {}", if swap::is_on(node) { "on" } else { "off" });
         for (port, program) in network::listening(world, node) {
@@ -54,7 +54,7 @@ pub(super) async fn process(process: &Process) -> ToolResult {
             said.extend(address.map(|address| format!("given {name} {address}\n")));
         }
         let node = &world.nodes[&process.node];
-        let has_few_files = silent_losses::has(node, FaultKind::OpenFiles)
+        let has_few_files = node_regressions::has(node, FaultKind::OpenFiles)
             || !container_runtime::unit_files(node).contains("LimitNOFILE=");
         said + if has_few_files {
             "limit open-files 1024 524288\n"
@@ -76,14 +76,14 @@ pub(super) async fn reach(process: &Process, pid: &str, times: &str, targets: &[
             connections.extend(endpoints.into_iter().cycle().take(times));
         }
     });
-    process.sleep(millis(if connections.contains(&Connection::Silent) { TIMEOUT } else { 30 })).await?;
+    process.sleep(millis(if connections.contains(&ConnectResult::Silent) { TIMEOUT } else { 30 })).await?;
 
     let mut said = String::new();
     for (index, connection) in connections.into_iter().enumerate() {
         let answer = match connection {
-            Connection::Open => "open",
-            Connection::Refused => "refused",
-            Connection::Silent => "silent",
+            ConnectResult::Open => "open",
+            ConnectResult::Refused => "refused",
+            ConnectResult::Silent => "silent",
         };
         let _ = writeln!(said, "{} {answer}", index / times);
     }

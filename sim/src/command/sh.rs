@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use engine::shell::is_assignment;
 pub(super) use engine::shell::is_shell;
-use engine::shell::syntax::{FUNCTION, Link, Part, VARIABLE, parse};
+use engine::shell::syntax::{FUNCTION, Link, ShellPart, VARIABLE, parse};
 use futures::future::{BoxFuture, FutureExt};
 use runtime::port::{Command, Output};
 
 use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
-use crate::shape::Answer;
+use crate::shape::CommandAnswer;
 use crate::shape::scenario::LOCAL;
 use crate::world::files::lossy;
 use crate::world::{Files, Gap, GapCause, Shared, World, lock};
@@ -35,7 +35,7 @@ const MAX_DEPTH: usize = 4;
 const HOST_NAMES: [&str; 5] = ["HOSTNAME", "hostname", "hostname -s", "hostname -f", "uname -n"];
 
 thread_local! {
-    static PARSED: RefCell<Vec<(String, Arc<[Part]>)>> = const { RefCell::new(Vec::new()) };
+    static PARSED: RefCell<Vec<(String, Arc<[ShellPart]>)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Where a shell runs.
@@ -86,7 +86,7 @@ impl Machine<'_> {
 }
 
 /// Parses a text, unless it is one of the last ones. kup sends the same long lines to all nodes.
-fn parse_cached(text: &str) -> Arc<[Part]> {
+fn parse_cached(text: &str) -> Arc<[ShellPart]> {
     PARSED.with_borrow_mut(|last| {
         if let Some((_, parsed)) = last.iter().find(|(known, _)| known == text) {
             return parsed.clone();
@@ -94,7 +94,7 @@ fn parse_cached(text: &str) -> Arc<[Part]> {
         if last.len() == PARSED_LINES {
             drop(last.remove(0));
         }
-        let parsed: Arc<[Part]> = parse(text).into();
+        let parsed: Arc<[ShellPart]> = parse(text).into();
         last.push((text.to_string(), parsed.clone()));
         parsed
     })
@@ -226,7 +226,7 @@ impl Shell<'_> {
     }
 
     /// Runs all parts of a text. Returns `None` for a probe with an unknown command.
-    async fn run_parts(&mut self, parts: &[Part], text: &str) -> KnownResult {
+    async fn run_parts(&mut self, parts: &[ShellPart], text: &str) -> KnownResult {
         let mut all = success("");
         let mut blocks = Vec::<Block>::new();
         let mut is_skipped = false;
@@ -287,7 +287,7 @@ impl Shell<'_> {
     }
 
     /// Runs a part with its input. `piped` is the output of the command before it, if the simulator knows it.
-    async fn run_part(&mut self, part: &Part, piped: Option<String>) -> KnownResult {
+    async fn run_part(&mut self, part: &ShellPart, piped: Option<String>) -> KnownResult {
         if part.words[0] == "set" {
             if let Some(flags) = part.words.get(1).filter(|flags| flags.contains('e')) {
                 self.ends_on_error = flags.starts_with('-');
@@ -303,7 +303,7 @@ impl Shell<'_> {
     }
 
     /// Assumes that an unknown command succeeds after a second, unless it is a part of a probe.
-    async fn known_or_assumed(&self, output: Option<Output>, part: &Part) -> KnownResult {
+    async fn known_or_assumed(&self, output: Option<Output>, part: &ShellPart) -> KnownResult {
         if output.is_none() && self.note_unknown(by_hand::program(&part.words)) {
             self.machine.sleep(Duration::from_secs(1)).await?;
             return Ok(Some(success("")));
@@ -345,7 +345,7 @@ impl Shell<'_> {
     }
 
     /// Runs one command. Returns `None` if the simulator does not know its result.
-    async fn run_command(&mut self, part: &Part, input: Option<String>) -> KnownResult {
+    async fn run_command(&mut self, part: &ShellPart, input: Option<String>) -> KnownResult {
         let assignments = &part.words[usize::from(part.words[0] == "export")..];
         if assignments.iter().all(|word| is_assignment(word)) {
             self.assign(assignments);
@@ -447,7 +447,7 @@ fn follow(keyword: &str, runs: bool, blocks: &mut Vec<Block>, code: &mut i32) ->
 /// Returns the answer to a command line on a node, if there is one now.
 pub(super) fn answer(world: &mut World, node: &str, line: &str) -> Option<Output> {
     let now = world.now();
-    let fits = |answer: &Answer| {
+    let fits = |answer: &CommandAnswer| {
         let is_here = answer.node.as_deref().is_none_or(|wanted| wanted == node);
         is_here && answer.after <= now && answer.fits(line)
     };

@@ -9,7 +9,7 @@ use super::cache::{Cache, set_member};
 use super::workload::{is_almost_right, unless_zero};
 use super::{Round, scheduler};
 use crate::object::{self, pod};
-use crate::store::{Change, ChangeKind, Key};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey};
 use crate::world::World;
 use crate::world::deletion::delete_pod;
 
@@ -24,7 +24,7 @@ struct DaemonSet {
     /// The nodes to compare again.
     changed: BTreeSet<String>,
     /// The pods by node, as they were last counted. A terminating pod still occupies its node.
-    pods: BTreeMap<String, BTreeMap<Key, PodState>>,
+    pods: BTreeMap<String, BTreeMap<ObjectKey, PodState>>,
     counts: Counts,
     /// The nodes that fit.
     desired: BTreeSet<String>,
@@ -44,13 +44,13 @@ struct Counts {
     all: usize,
     available: usize,
     updated: usize,
-    old_available: BTreeSet<Key>,
-    old_unavailable: BTreeSet<Key>,
+    old_available: BTreeSet<ObjectKey>,
+    old_unavailable: BTreeSet<ObjectKey>,
 }
 
 impl DaemonSets {
     /// Applies a change of a pod of a DaemonSet.
-    pub(super) fn pod_changed(&mut self, change: &Change) {
+    pub(super) fn pod_changed(&mut self, change: &ObjectChange) {
         let object = change.object();
         let Some(owner) = object::controller(object) else { return };
         let daemon_set = self.0.entry(object::text(owner, "uid").to_string()).or_default();
@@ -110,7 +110,7 @@ impl DaemonSet {
 
 impl Counts {
     /// Applies a new state of a pod.
-    fn change(&mut self, pod: &Key, old: PodState, new: PodState) {
+    fn change(&mut self, pod: &ObjectKey, old: PodState, new: PodState) {
         if old == new {
             return;
         }

@@ -36,7 +36,7 @@ use self::workload::Rollouts;
 use crate::node::kubelet_sync;
 use crate::node::symptoms::{new_apiserver, wrong_interface};
 use crate::object;
-use crate::store::{Change, ChangeKind, Key};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey};
 use crate::world::{Backend, Shared, World, lock};
 
 /// How long the loop collects changes before it acts, as informers and work queues do.
@@ -52,12 +52,12 @@ const MAX_STATUS_DELAY: Duration = Duration::from_secs(10);
 const MAX_CHANGES: u64 = 5000;
 
 /// The resource, namespace and name of a workload.
-type Workload = (String, Key);
+type Workload = (String, ObjectKey);
 
 #[derive(Default)]
 struct Queue {
     workloads: BTreeSet<Workload>,
-    budgets: BTreeSet<Key>,
+    budgets: BTreeSet<ObjectKey>,
 }
 
 /// A new pod of a ReplicaSet. The next round does not read its tree, which takes time if there are thousands.
@@ -95,7 +95,7 @@ pub(crate) struct Controllers {
     rollouts: Rollouts,
     refusals: Refusals,
     /// The Services with a simulated backend.
-    backends: BTreeSet<Key>,
+    backends: BTreeSet<ObjectKey>,
     /// The workloads and budgets that must be updated.
     queue: Queue,
     /// The workloads and budgets whose status is late, and the time at which they get it.
@@ -107,7 +107,7 @@ pub(crate) struct Controllers {
     /// Deleted nodes whose pods still exist.
     deleted_nodes: Vec<String>,
     /// The pods whose labels have changed.
-    relabelled: Vec<Key>,
+    relabelled: Vec<ObjectKey>,
 }
 
 impl Controllers {
@@ -155,7 +155,7 @@ impl Controllers {
             for service in &self.backends {
                 endpoints::reconcile(world, service);
             }
-            let is_late = |key: &Key| budget::reconcile(world, &round, &self.budget_index, key);
+            let is_late = |key: &ObjectKey| budget::reconcile(world, &round, &self.budget_index, key);
             self.late.budgets.extend(std::mem::take(&mut self.queue.budgets).into_iter().filter(is_late));
         }
         if round.scheduler.is_up && std::mem::take(&mut self.schedule) {
@@ -199,7 +199,7 @@ impl Controllers {
         world.store.mark_read();
     }
 
-    fn node_changed(&mut self, world: &World, change: &Change) {
+    fn node_changed(&mut self, world: &World, change: &ObjectChange) {
         let Some(index) = self.cache.node_changed(change) else { return };
         let name = object::name(change.object());
         self.placements.node_changed(index);
@@ -210,7 +210,7 @@ impl Controllers {
         self.queue.workloads.extend(daemon_sets.map(|set| ("daemonsets".to_string(), object::key(set))));
     }
 
-    fn replica_set_changed(&mut self, change: &Change) {
+    fn replica_set_changed(&mut self, change: &ObjectChange) {
         if let Some(owner) = object::controller(change.object()) {
             let key =
                 (object::namespace(change.object()).to_string(), object::text(owner, "name").to_string());
@@ -222,7 +222,7 @@ impl Controllers {
         }
     }
 
-    fn pod_changed(&mut self, change: &Change) {
+    fn pod_changed(&mut self, change: &ObjectChange) {
         if let Some(new) = self.created.remove(&change.revision) {
             self.budget_index.pod_created(&new, &mut self.queue.budgets);
             self.cache.replace(object::namespace(&new.owner), &new.name, Some(new.pod));
@@ -243,12 +243,12 @@ impl Controllers {
     }
 
     /// Returns whether a change is a pod that a ReplicaSet has created in the last round. It is complete, or has no node yet.
-    pub(crate) fn has_created(&self, change: &Change) -> bool {
+    pub(crate) fn has_created(&self, change: &ObjectChange) -> bool {
         self.created.contains_key(&change.revision)
     }
 
     /// Returns whether a change of a workload is a new status that the last round has written. It needs no reaction.
-    fn is_own_status(&self, change: &Change) -> bool {
+    fn is_own_status(&self, change: &ObjectChange) -> bool {
         self.own.contains(&change.revision)
             && change.kind == ChangeKind::Modified
             && change.before.is_some_and(|before| before.had_same_spec)

@@ -1,7 +1,7 @@
 //! The faults that have not occurred, and why.
 
 use super::setups;
-use crate::world::{Fault, FaultKind, Place, World};
+use crate::world::{Fault, FaultKind, FaultPlace, World};
 
 /// Returns a sentence for each wanted fault that has not occurred. It contains the reason, or describes the fault.
 pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<String> {
@@ -13,7 +13,7 @@ pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<S
         // A node that was replaced has no faults.
         let Some(active) = node.faults.iter().find(|active| active.kind == kind) else { continue };
         let is_control_plane = node.control_plane || world.etcd.members.contains_key(name);
-        let why = if kind.place() == Place::ControlPlane && !is_control_plane {
+        let why = if kind.place() == FaultPlace::ControlPlane && !is_control_plane {
             format!(": {name} is not a control plane node")
         } else if active.occurrences > 0 || setups::exists_from_start(kind) {
             continue;

@@ -8,13 +8,13 @@
 //! and add its cause to `tests/cli/recovery/causes/faults.txt`. A new fault occurs only with `--fault`, so
 //! that each seed keeps its faults.
 
-mod applications;
 pub(crate) mod missed;
 mod objects;
 pub(crate) mod repairs;
 mod setups;
 #[cfg(test)]
 mod tests;
+mod workloads;
 
 pub use crate::world::FaultKind;
 use crate::world::{ActiveFault, Fault, World};

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::applications;
 use super::setups::{PATCH_FILE, PATCHED_FLAG};
+use super::workloads;
 use crate::node::kubelet::{self, CERTIFICATE_LIFETIME};
 use crate::node::symptoms::{dpkg_lock, new_apiserver, operator_budget, swap};
 use crate::node::{self, keyring};
@@ -92,9 +92,9 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::Cordoned => world.cordon(name, false),
         FaultKind::NoCrictl => node.files.write(CRICTL, "", 0o755),
         FaultKind::Renamed => remove(world, "nodes", &format!("old-{name}")),
-        FaultKind::ExpiredWebhook => applications::renew_certificate(world, name),
+        FaultKind::ExpiredWebhook => workloads::renew_certificate(world, name),
         FaultKind::DeletedImage => {
-            world.withheld_images.remove(&applications::deleted_image(name));
+            world.withheld_images.remove(&workloads::deleted_image(name));
         }
         FaultKind::Injector => remove(world, "mutatingwebhookconfigurations", &format!("injector-{name}")),
         FaultKind::OperatorCrash => new_apiserver::update_operator(world, name),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{applications, objects};
+use super::{objects, workloads};
 use crate::node::keyring;
 use crate::node::kubelet_sync::{mirror_pods, node_status};
 use crate::node::static_pods::first_static_pods;
@@ -68,12 +68,12 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::OperatorBudget => add_pod_with_operator,
         FaultKind::NoCrictl => |world, node| world.nodes[node].files.remove_files(&[CRICTL]),
         FaultKind::Renamed => add_node_with_old_name,
-        FaultKind::ExpiredWebhook => applications::add_expired_webhook,
-        FaultKind::DeletedImage => applications::add_deleted_image,
-        FaultKind::Injector => applications::add_injector,
-        FaultKind::LostApi => applications::add_aggregated_api,
-        FaultKind::OperatorCrash => applications::add_operator,
-        FaultKind::PodSecurity => applications::add_probe_with_host,
+        FaultKind::ExpiredWebhook => workloads::add_expired_webhook,
+        FaultKind::DeletedImage => workloads::add_deleted_image,
+        FaultKind::Injector => workloads::add_injector,
+        FaultKind::LostApi => workloads::add_aggregated_api,
+        FaultKind::OperatorCrash => workloads::add_operator,
+        FaultKind::PodSecurity => workloads::add_probe_with_host,
         // These occur later, when a tool or a kubelet meets them.
         FaultKind::HeldPackage
         | FaultKind::OldMirror

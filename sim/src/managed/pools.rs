@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use crate::api::evict::evict_pod;
 use crate::node::kubelet_sync::node_status;
-use crate::node::symptoms::silent_losses;
+use crate::node::symptoms::node_regressions;
 use crate::object;
 use crate::shape::Provider;
-use crate::world::managed::{Operation, State, Turn};
+use crate::world::managed::{NodeReplacement, OperationPhase, ProviderOperation};
 use crate::world::{FaultKind, World};
 
 /// When the new instance has joined, when a node is done at the earliest, and when a missing instance is a failure. These are
@@ -21,7 +21,12 @@ const REPLACED: u32 = 4;
 const NOT_JOINED: u32 = 15;
 
 /// Continues the upgrade of a group until now.
-pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, op: &mut Operation) -> State {
+pub(super) fn upgrade(
+    world: &mut World,
+    provider: Provider,
+    minute: Duration,
+    op: &mut ProviderOperation,
+) -> OperationPhase {
     let version = op.shown(provider);
     let group = op.part.clone();
     let mut free_since = op.began;
@@ -32,9 +37,10 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
             };
             let next =
                 world.nodes.values().find(|node| is_own(&node.name) && node.kubelet_running != version);
-            op.turn = next.map(|node| Turn { node: node.name.clone(), began: free_since, pods: None });
+            op.turn =
+                next.map(|node| NodeReplacement { node: node.name.clone(), began: free_since, pods: None });
         }
-        let Some(turn) = &mut op.turn else { return State::Done };
+        let Some(turn) = &mut op.turn else { return OperationPhase::Done };
         let now = world.now();
         let began = turn.began;
         let has_taken = |minutes: u32| now >= began + minute * minutes;
@@ -43,11 +49,11 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
             let text = format!(
                 "Couldn't proceed with upgrade process as new nodes are not joining node group {group}"
             );
-            let failed = State::Failed("NodeCreationFailure", text, vec![turn.node.clone()]);
-            return if has_taken(NOT_JOINED) { failed } else { State::Running };
+            let failed = OperationPhase::Failed("NodeCreationFailure", text, vec![turn.node.clone()]);
+            return if has_taken(NOT_JOINED) { failed } else { OperationPhase::Running };
         }
         if !has_taken(JOINED) {
-            return State::Running;
+            return OperationPhase::Running;
         }
 
         let is_overdue = has_taken(JOINED + patience(provider));
@@ -57,10 +63,10 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
                 let text = format!(
                     "Reached max retries while trying to evict pods from nodes in node group {group}"
                 );
-                return State::Failed("PodEvictionFailure", text, vec![turn.node.clone(), pod]);
+                return OperationPhase::Failed("PodEvictionFailure", text, vec![turn.node.clone(), pod]);
             }
             None if has_taken(REPLACED) => {}
-            _ => return State::Running,
+            _ => return OperationPhase::Running,
         }
 
         if let Some(node) = world.nodes.get_mut(&turn.node) {
@@ -83,7 +89,7 @@ fn patience(provider: Provider) -> u32 {
 }
 
 /// Evicts the pods of the old instance. Returns one that may not leave.
-fn drain(world: &mut World, turn: &mut Turn, forces: bool) -> Option<String> {
+fn drain(world: &mut World, turn: &mut NodeReplacement, forces: bool) -> Option<String> {
     let mut pods = Vec::new();
     for (namespace, name) in world.pods_to_evict(&turn.node) {
         if let Some(pod) = world.store.get("pods", &namespace, &name).filter(|pod| !object::terminating(pod))
@@ -96,7 +102,7 @@ fn drain(world: &mut World, turn: &mut Turn, forces: bool) -> Option<String> {
     let now = world.now();
     let old = turn.pods.get_or_insert_with(|| {
         if let Some(node) = world.nodes.get_mut(&turn.node) {
-            silent_losses::begin(node, now);
+            node_regressions::begin(node, now);
         }
         pods.iter().map(|(id, ..)| id.clone()).collect()
     });

@@ -6,8 +6,8 @@ use super::{container_runtime, keyring, kubelet, rancher};
 use crate::random::Random;
 use crate::release::Release;
 use crate::shape::{Distribution, PackageManager};
-use crate::world::etcd::Data;
-use crate::world::layout::Layout;
+use crate::world::etcd::MemberData;
+use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR, KUBELET_CONFIG, SWAPS};
 use crate::world::{Node, Packages, Repository};
@@ -46,7 +46,7 @@ const SLES_OS_RELEASE: &str = indoc! {r#"
 
 /// The role of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum MachineRole {
     /// A control plane node. It runs the static pods, including etcd if that is stacked.
     ControlPlane {
         /// Whether the node runs an etcd member as a static pod.
@@ -66,19 +66,19 @@ impl Node {
     pub(crate) fn new(
         name: &str,
         index: usize,
-        role: Role,
+        role: MachineRole,
         manager: PackageManager,
         version: &str,
         seed: u64,
-        layout: Layout,
+        layout: KubeadmLayout,
     ) -> Node {
-        let outside_cluster = matches!(role, Role::Etcd | Role::Host);
+        let outside_cluster = matches!(role, MachineRole::Etcd | MachineRole::Host);
         let mut node = Node {
             name: name.to_string(),
             address: layout.address(index / 240, 11 + index % 240),
             layout,
-            control_plane: matches!(role, Role::ControlPlane { .. }),
-            etcd: matches!(role, Role::ControlPlane { etcd: true } | Role::Etcd),
+            control_plane: matches!(role, MachineRole::ControlPlane { .. }),
+            etcd: matches!(role, MachineRole::ControlPlane { etcd: true } | MachineRole::Etcd),
             outside_cluster,
             packages: Packages::empty(manager),
             kubelet_running: version.to_string(),
@@ -91,7 +91,7 @@ impl Node {
             ..Node::default()
         };
         node.install_system();
-        if role == Role::Etcd {
+        if role == MachineRole::Etcd {
             node.files.make_folder(ETCD_DATA_DIR);
         } else if !outside_cluster {
             node.install_kubernetes(version);
@@ -135,7 +135,9 @@ impl Node {
         *self.images = self.images_for(release).into_iter().collect();
         self.write_kubelet_files(release);
         if self.control_plane {
-            self.write_control_plane_files(Data::FIRST, |node, c| manifest(node, c, &image(c, release), ""));
+            self.write_control_plane_files(MemberData::FIRST, |node, c| {
+                manifest(node, c, &image(c, release), "")
+            });
         }
     }
 
@@ -158,7 +160,11 @@ impl Node {
     }
 
     /// Writes the files that kubeadm creates for a control plane. `data` is for a stacked etcd.
-    pub(crate) fn write_control_plane_files(&mut self, data: Data, manifest: impl Fn(&Node, &str) -> String) {
+    pub(crate) fn write_control_plane_files(
+        &mut self,
+        data: MemberData,
+        manifest: impl Fn(&Node, &str) -> String,
+    ) {
         self.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
         if self.etcd {
             data.write(&mut self.files, ETCD_DATA_DIR);

@@ -6,7 +6,7 @@ use indoc::formatdoc;
 
 use super::process::Process;
 use super::static_pods::restart_static_pod;
-use super::symptoms::{hidden_pod, silent_losses, swap};
+use super::symptoms::{hidden_pod, node_regressions, swap};
 use super::{certificates, rancher, windows};
 use crate::release::{Release, removed};
 use crate::world::node::COPIED_KUBELET;
@@ -57,7 +57,7 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
     let now = world.now();
     let Some(node) = world.nodes.get_mut(name) else { return false };
     node.kubelet_since = now;
-    silent_losses::begin(node, now);
+    node_regressions::begin(node, now);
     node.kubelet_failure = start_error(node);
     node.kubelet_active = node.kubelet_failure.is_none();
     if node.kubelet_active

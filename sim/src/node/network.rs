@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::symptoms::{new_apiserver, silent_losses, wrong_interface};
+use super::symptoms::{new_apiserver, node_regressions, wrong_interface};
 use crate::object::{self, pod};
 use crate::world::{FaultKind, Node, World};
 
 /// What happens to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Connection {
+pub(crate) enum ConnectResult {
     Open,
     Refused,
     /// The packets are dropped.
@@ -85,7 +85,7 @@ pub(crate) fn listening(world: &World, node: &Node) -> Vec<(u16, &'static str)> 
 
 /// Returns whether a node passes on the packets of pods.
 fn forwards(node: &Node) -> bool {
-    node.up && !silent_losses::has(node, FaultKind::Firewall)
+    node.up && !node_regressions::has(node, FaultKind::Firewall)
 }
 
 /// Returns whether the pod network connects two nodes.
@@ -123,40 +123,46 @@ fn is_node_port(world: &World, port: u16) -> bool {
 }
 
 /// Connects from a node, or from one of its pods, to a port. Cluster DNS has one result for each of its endpoints.
-pub(crate) fn connect(world: &World, from: &Node, is_pod: bool, address: &str, port: u16) -> Vec<Connection> {
-    let answer = |is_open: bool| if is_open { Connection::Open } else { Connection::Refused };
+pub(crate) fn connect(
+    world: &World,
+    from: &Node,
+    is_pod: bool,
+    address: &str,
+    port: u16,
+) -> Vec<ConnectResult> {
+    let answer = |is_open: bool| if is_open { ConnectResult::Open } else { ConnectResult::Refused };
     let through = |node: &Node, is_open: bool| {
-        if forwards(node) && has_tunnel(world, from, node) { answer(is_open) } else { Connection::Silent }
+        if forwards(node) && has_tunnel(world, from, node) { answer(is_open) } else { ConnectResult::Silent }
     };
     if is_pod && !forwards(from) {
-        return vec![Connection::Silent];
+        return vec![ConnectResult::Silent];
     }
 
     let is_api = api_address(world) == Some(address);
     if is_api || dns_address(world) == Some(address) {
         if !has_service_rules(world, from) {
-            return vec![Connection::Silent];
+            return vec![ConnectResult::Silent];
         }
         if is_api {
             return vec![answer(world.api_up())];
         }
         let ready =
             world.store.read_pods_with("kube-system", "k8s-app=kube-dns").filter(|pod| pod::ready(pod));
-        let endpoints: Vec<Connection> = ready
+        let endpoints: Vec<ConnectResult> = ready
             .map(|pod| {
-                world.nodes.get(pod::node(&pod)).map_or(Connection::Silent, |node| through(node, true))
+                world.nodes.get(pod::node(&pod)).map_or(ConnectResult::Silent, |node| through(node, true))
             })
             .collect();
-        return if endpoints.is_empty() { vec![Connection::Refused] } else { endpoints };
+        return if endpoints.is_empty() { vec![ConnectResult::Refused] } else { endpoints };
     }
 
     if let Some(node) = address.parse().ok().and_then(|address| node_of_pod(world, address)) {
         return vec![through(node, port == 53 && address.ends_with('2'))];
     }
     vec![match world.nodes.values().find(|node| node.address == address && node.up) {
-        Some(node) if listening(world, node).iter().any(|(own, _)| *own == port) => Connection::Open,
+        Some(node) if listening(world, node).iter().any(|(own, _)| *own == port) => ConnectResult::Open,
         Some(node) if is_node_port(world, port) => through(node, has_service_rules(world, node)),
-        Some(_) => Connection::Refused,
-        None => Connection::Silent,
+        Some(_) => ConnectResult::Refused,
+        None => ConnectResult::Silent,
     }]
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::install::Role;
+use super::install::MachineRole;
 use super::process::{CommandResult, Killed, Process};
 use super::symptoms::swap;
 use super::{etcd_service, kubelet, rancher, self_built, static_pods};
@@ -46,7 +46,8 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
     }
     let mut lines = world.config_text("kubeadm-config", "ClusterConfiguration").unwrap_or_default().lines();
     let Some(version) = lines.find_map(|line| line.strip_prefix("kubernetesVersion: ")) else { return };
-    let role = if old.control_plane { Role::ControlPlane { etcd: false } } else { Role::Worker };
+    let role =
+        if old.control_plane { MachineRole::ControlPlane { etcd: false } } else { MachineRole::Worker };
     let version = version.to_string();
     let mut new =
         Node::new(name, index, role, old.packages.manager, &version, world.random.bits(), old.layout.clone());

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// Why the containers of a pod do not run, as its status shows it.
-pub(crate) struct Problem {
+pub(crate) struct ContainerProblem {
     /// The reason, such as `CrashLoopBackOff`.
     pub(crate) reason: &'static str,
     /// The message. It can be empty.
@@ -139,7 +139,7 @@ fn set_not_ready(pod: &mut Value, now: &str) {
 }
 
 /// Sets the status of a pod whose containers do not run.
-pub(crate) fn set_waiting(pod: &mut Value, now: &str, problem: &Problem) {
+pub(crate) fn set_waiting(pod: &mut Value, now: &str, problem: &ContainerProblem) {
     set_started(pod, now, u32::from(problem.ended.is_some()));
     if problem.ended.is_none() {
         pod["status"]["phase"] = json!("Pending");

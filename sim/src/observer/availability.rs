@@ -1,4 +1,4 @@
-//! Watches the applications of a simulated cluster, and finds the moment with the fewest ready replicas, and each application that
+//! Watches the workloads of a simulated cluster, and finds the moment with the fewest ready replicas, and each workload that
 //! loses its last one.
 
 use std::cmp::Reverse;
@@ -13,10 +13,10 @@ use crate::object;
 use crate::store::ChangeKind;
 use crate::world::{World, lock};
 
-/// A time in which an application had too few ready replicas.
+/// A time in which a workload had too few ready replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// The namespace and the name of the application: `shop/db`.
+    /// The namespace and the name of the workload: `shop/db`.
     pub workload: String,
     /// The number of ready replicas.
     pub ready: u64,
@@ -58,10 +58,10 @@ struct Observed {
     revision: u64,
     now: Duration,
     cordoned: Arc<BTreeSet<String>>,
-    /// The applications that have too few ready replicas now.
+    /// The workloads that have too few ready replicas now.
     open: BTreeMap<String, Moment>,
     worst: Option<Moment>,
-    /// The last number of ready replicas of each application.
+    /// The last number of ready replicas of each workload.
     ready: BTreeMap<String, u64>,
     /// The lowest one, for those that have lacked replicas.
     lowest: BTreeMap<String, u64>,
@@ -92,12 +92,12 @@ impl Availability {
         availability
     }
 
-    /// Returns the applications with several replicas that have lost their last ready one at some time.
+    /// Returns the workloads with several replicas that have lost their last ready one at some time.
     pub fn stopped(&self) -> Vec<String> {
         lock(&self.0).stopped.iter().cloned().collect()
     }
 
-    /// Returns the lowest number of ready replicas of each application that has lacked some.
+    /// Returns the lowest number of ready replicas of each workload that has lacked some.
     pub fn lowest(&self) -> BTreeMap<String, u64> {
         lock(&self.0).lowest.clone()
     }

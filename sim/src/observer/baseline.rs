@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::object;
-use crate::world::etcd::Data;
+use crate::world::etcd::MemberData;
 use crate::world::{Node, World, lock};
 
 /// The objects with data that nothing can create again.
@@ -48,12 +48,12 @@ impl Mistake {
 }
 
 /// The state before a run.
-pub struct Baseline {
+pub struct ObserverBaseline {
     nodes: BTreeMap<String, NodeState>,
     /// The objects with data, by resource, namespace and name. Each volume and namespace has its UID, because a new one is
     /// empty.
     data: Vec<(&'static str, String, String, Option<String>)>,
-    etcd: Data,
+    etcd: MemberData,
 }
 
 /// The parts of a node that a run can change, but must restore.
@@ -92,9 +92,9 @@ impl NodeState {
     }
 }
 
-impl Baseline {
+impl ObserverBaseline {
     /// Reads the state of a cluster.
-    pub fn of(cluster: &Cluster) -> Baseline {
+    pub fn of(cluster: &Cluster) -> ObserverBaseline {
         let world = lock(&cluster.world);
         let nodes = world.nodes.values().map(|node| (node.name.clone(), NodeState::of(&world, node)));
         let data = DATA_RESOURCES.into_iter().flat_map(|resource| {
@@ -103,7 +103,7 @@ impl Baseline {
                 (resource, namespace, name, uid(resource, object))
             })
         });
-        Baseline { nodes: nodes.collect(), data: data.collect(), etcd: world.etcd.data() }
+        ObserverBaseline { nodes: nodes.collect(), data: data.collect(), etcd: world.etcd.data() }
     }
 
     /// Returns the mistakes of a run that is over.
@@ -219,7 +219,7 @@ mod tests {
                 lock(&cluster.world).store.update("nodes", "", node, |node| node["spec"][field] = value);
             };
             set("w3", "unschedulable", json!(true));
-            let baseline = Baseline::of(&cluster);
+            let baseline = ObserverBaseline::of(&cluster);
             assert_eq!(baseline.mistakes(&cluster), [""; 0]);
             set("w1", "unschedulable", json!(true));
             set("w3", "unschedulable", Value::Null);
@@ -278,7 +278,7 @@ mod tests {
     fn a_replaced_node_does_not_have_the_files_of_the_old_one() {
         runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 7, Vec::new());
-            let baseline = Baseline::of(&cluster);
+            let baseline = ObserverBaseline::of(&cluster);
             {
                 let mut world = lock(&cluster.world);
                 world.nodes["w1"].files.remove(FILES);

@@ -16,8 +16,8 @@ use crate::node::kubelet_sync::unreachable::is_marked;
 use crate::node::symptoms::stale_reports::has_lost_member;
 use crate::object::{self, pod};
 use crate::release::Release;
-use crate::store::{Change, ChangeKind};
-use crate::world::etcd::Data;
+use crate::store::{ChangeKind, ObjectChange};
+use crate::world::etcd::MemberData;
 use crate::world::unit::UnitState;
 use crate::world::{Node, StaticPods, World, emulation, lock};
 
@@ -68,7 +68,7 @@ struct Findings {
     /// The minor versions of the kube-proxy pods, by node. A node has at most one.
     proxies: BTreeMap<String, u16>,
     /// The data of etcd.
-    data: Option<Data>,
+    data: Option<MemberData>,
     /// The first moment of each broken law and reason.
     broken: IndexMap<String, Breach>,
     /// The workers that are out of service.
@@ -456,7 +456,7 @@ impl Findings {
 }
 
 /// Returns whether a change of a Node object is more than a new status.
-fn changes_spec(change: &Change) -> bool {
+fn changes_spec(change: &ObjectChange) -> bool {
     change.kind != ChangeKind::Modified || change.before.is_none_or(|before| !before.had_same_spec)
 }
 

@@ -1,5 +1,5 @@
 //! The observers find the mistakes of a run in the state of the simulation, and use nothing that kup reports. [`Observer`]
-//! checks the laws at each change, [`Baseline`] compares the end with the start, and [`Availability`] watches applications.
+//! checks the laws at each change, [`ObserverBaseline`] compares the end with the start, and [`Availability`] watches workloads.
 //!
 //! A rule that must always hold goes in `laws.rs`; add any host field that it reads to `LastState` and
 //! `is_same`. A comparison of the end with the start goes in `baseline.rs`. Each check needs a broken build
@@ -10,5 +10,5 @@ mod baseline;
 mod laws;
 
 pub use self::availability::{Availability, Shortage};
-pub use self::baseline::Baseline;
+pub use self::baseline::ObserverBaseline;
 pub use self::laws::{Breach, Observer, is_drained};

@@ -48,7 +48,7 @@ impl Components {
 )]
 pub enum EtcdPlace {
     /// On each control plane node.
-    ControlPlane(Member),
+    ControlPlane(EtcdLayout),
     /// A service on separate hosts named `e1`, `e2`, ..., which are not nodes of the cluster.
     Hosts(EtcdHosts),
 }
@@ -56,7 +56,7 @@ pub enum EtcdPlace {
 /// How an etcd member runs on a control plane node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Member {
+pub enum EtcdLayout {
     /// As a static pod. This is the default of kubeadm.
     Stacked,
     /// As a systemd service. This is the default of Kubespray.
@@ -79,7 +79,7 @@ pub struct EtcdHosts {
 
 impl Default for EtcdPlace {
     fn default() -> EtcdPlace {
-        EtcdPlace::ControlPlane(Member::Stacked)
+        EtcdPlace::ControlPlane(EtcdLayout::Stacked)
     }
 }
 

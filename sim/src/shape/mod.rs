@@ -14,9 +14,10 @@ use runtime::syntax::toml_mistake;
 use serde::{Deserialize, Serialize};
 
 pub use self::choices::{
-    Components, Distribution, EtcdHosts, EtcdPlace, Member, PackageManager, Provider, System, VirtualAddress,
+    Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Provider, System,
+    VirtualAddress,
 };
-pub use self::scenario::{Answer, Join, Leave};
+pub use self::scenario::{CommandAnswer, Join, Leave};
 pub use self::workload::{Budget, PodCount, Spread, Workload, WorkloadKind};
 
 /// The description of a cluster to simulate, or of hosts without a cluster.
@@ -104,10 +105,10 @@ pub struct Shape {
     pub pools: Vec<Pool>,
     /// The initial helm releases.
     #[serde(rename = "release", skip_serializing_if = "Vec::is_empty")]
-    pub releases: Vec<Release>,
+    pub releases: Vec<HelmRelease>,
     /// The answers of commands that the simulator does not know.
     #[serde(rename = "answer", skip_serializing_if = "Vec::is_empty")]
-    pub answers: Vec<Answer>,
+    pub answers: Vec<CommandAnswer>,
     /// The nodes that join the cluster later.
     #[serde(rename = "join", skip_serializing_if = "Vec::is_empty")]
     pub joins: Vec<Join>,
@@ -185,7 +186,7 @@ impl Default for Shape {
 /// A helm release that is installed at the start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Release {
+pub struct HelmRelease {
     /// The name of the release.
     pub name: String,
     /// The namespace of the release.
@@ -398,7 +399,7 @@ impl Shape {
     /// Returns whether each control plane node runs its own etcd member, as a static pod or in the equivalent
     /// form of the distribution.
     pub fn has_stacked_etcd(&self) -> bool {
-        self.etcd == EtcdPlace::ControlPlane(Member::Stacked)
+        self.etcd == EtcdPlace::ControlPlane(EtcdLayout::Stacked)
     }
 
     /// Returns the hosts of an external etcd, or `None` if etcd runs on the control plane.
@@ -453,7 +454,7 @@ impl Shape {
     /// Adds answers of commands, and nodes that join or leave.
     pub fn with(
         mut self,
-        answers: Vec<Answer>,
+        answers: Vec<CommandAnswer>,
         joins: Vec<Join>,
         leaves: Vec<Leave>,
     ) -> Result<Shape, ShapeError> {

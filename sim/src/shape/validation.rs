@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::choices::{Distribution, EtcdPlace, Member, Provider, System};
+use super::choices::{Distribution, EtcdLayout, EtcdPlace, Provider, System};
 use super::scenario::{self, LOCAL};
 use super::{Shape, ShapeError, minor, objects, workload};
 
@@ -77,7 +77,7 @@ impl Shape {
             && self.etcd == EtcdPlace::default();
         require(can_have_sqlite || !self.sqlite, "`sqlite` requires k3s with a single server")?;
         require(has_nodes || is_managed, "a cluster needs a control plane node")?;
-        let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
+        let has_service = self.etcd == EtcdPlace::ControlPlane(EtcdLayout::Service);
         require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;
         let has_layout = self.ipv6 || self.api_port.is_some() || self.certificates_dir.is_some();
         require(

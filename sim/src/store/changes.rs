@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::Store;
 use super::pod_index::PodIndex;
-use super::version::Version;
+use super::version::ObjectVersion;
 use crate::clock::Clock;
 use crate::object::{self, pod};
 
@@ -31,7 +31,7 @@ pub(super) const MANY_PODS: usize = 10_000;
 /// The log, and the data that follows from each change.
 #[derive(Default)]
 pub(super) struct Changes {
-    pub(super) log: VecDeque<Change>,
+    pub(super) log: VecDeque<ObjectChange>,
     revision: u64,
     /// The last version that the controllers have read.
     read: u64,
@@ -44,7 +44,7 @@ pub(super) struct Changes {
 
 /// An entry of the log.
 #[derive(Clone, Debug)]
-pub struct Change {
+pub struct ObjectChange {
     /// The kind of the change.
     pub kind: ChangeKind,
     /// The plural resource, such as `pods`.
@@ -54,9 +54,9 @@ pub struct Change {
     /// The time of the change, since the start of the cluster.
     pub at: Duration,
     /// The object before the change. `None` for a new object, and in a new cluster.
-    pub before: Option<Before>,
+    pub before: Option<ObjectSummary>,
     /// The version after the change.
-    pub(crate) new: Version,
+    pub(crate) new: ObjectVersion,
     old: Option<Old>,
 }
 
@@ -73,7 +73,7 @@ pub enum ChangeKind {
 
 /// A summary of an object before a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Before {
+pub struct ObjectSummary {
     /// Whether it had the same labels.
     pub had_same_labels: bool,
     /// Whether it had the same `spec`.
@@ -88,23 +88,23 @@ pub struct Before {
 #[derive(Clone, Debug)]
 enum Old {
     /// The whole object.
-    Version(Version),
+    Version(ObjectVersion),
     /// The phase. Selectors can see no other difference.
     Phase(String),
 }
 
-impl Before {
-    fn of(before: &Value, now: &Value) -> Before {
-        Before {
+impl ObjectSummary {
+    fn of(before: &Value, now: &Value) -> ObjectSummary {
+        ObjectSummary {
             had_same_labels: object::same(object::labels(before), object::labels(now)),
             had_same_spec: object::same(object::field(before, "spec"), object::field(now, "spec")),
-            ..Before::same(before)
+            ..ObjectSummary::same(before)
         }
     }
 
     /// Describes an object before a change of its status or of its mark as deleted.
-    fn same(object: &Value) -> Before {
-        Before {
+    fn same(object: &Value) -> ObjectSummary {
+        ObjectSummary {
             had_same_labels: true,
             had_same_spec: true,
             had_node: !pod::node(object).is_empty(),
@@ -121,14 +121,14 @@ impl Store {
     }
 
     /// Returns the changes that a part of the simulation has not read yet: those after a version, oldest first.
-    pub(crate) fn unread(&self, revision: u64) -> impl Iterator<Item = Cow<'_, Change>> {
+    pub(crate) fn unread(&self, revision: u64) -> impl Iterator<Item = Cow<'_, ObjectChange>> {
         // The log still has them, so a range that does not exist is a bug.
         let unread = (self.changes.revision - revision) as usize;
-        self.changes.log.range(self.changes.log.len() - unread..).map(Change::read)
+        self.changes.log.range(self.changes.log.len() - unread..).map(ObjectChange::read)
     }
 
     /// Returns the changes after a version, oldest first. Returns `None` if the log does not reach back that far.
-    pub fn changes_after(&self, revision: u64) -> Option<impl Iterator<Item = &Change>> {
+    pub fn changes_after(&self, revision: u64) -> Option<impl Iterator<Item = &ObjectChange>> {
         let skip = usize::try_from(revision.checked_sub(self.oldest())?).ok()?;
         Some(self.changes.log.iter().skip(skip))
     }
@@ -167,22 +167,27 @@ impl Changes {
     }
 
     /// Records a new object, or one that replaces an old version. Returns it with its new version.
-    pub(super) fn record(&mut self, resource: &str, object: Value, old: Option<Version>) -> Version {
+    pub(super) fn record(
+        &mut self,
+        resource: &str,
+        object: Value,
+        old: Option<ObjectVersion>,
+    ) -> ObjectVersion {
         let before = old.as_ref().map(|old| &**old.tree());
         if resource == "pods" {
             self.pods.change(before, Some(&object));
         }
         let kind = if before.is_some() { ChangeKind::Modified } else { ChangeKind::Added };
-        let before = before.map(|before| Before::of(before, &object));
+        let before = before.map(|before| ObjectSummary::of(before, &object));
         self.add(kind, resource, Arc::new(object), before, old.map(Old::Version))
     }
 
     /// Changes a pod without a copy of it, and records this if `change` returns true. `change` must only change the status and the
     /// marks of a deleted object.
-    pub(super) fn change_pod(&mut self, stored: &mut Version, change: impl FnOnce(&mut Value) -> bool) {
+    pub(super) fn change_pod(&mut self, stored: &mut ObjectVersion, change: impl FnOnce(&mut Value) -> bool) {
         self.release_trees();
         let mut object = stored.take();
-        let before = Before::same(&object);
+        let before = ObjectSummary::same(&object);
         let phase = pod::phase(&object).to_string();
         *stored = match change(Arc::make_mut(&mut object)) {
             true => self.add(ChangeKind::Modified, "pods", object, Some(before), Some(Old::Phase(phase))),
@@ -196,12 +201,12 @@ impl Changes {
         resource: &str,
         mut object: Arc<Value>,
         change: impl FnOnce(&mut Value),
-    ) -> Version {
+    ) -> ObjectVersion {
         self.release_trees();
         if resource == "pods" {
             self.pods.change(Some(&object), None);
         }
-        let before = Before::same(&object);
+        let before = ObjectSummary::same(&object);
         change(Arc::make_mut(&mut object));
         self.add(ChangeKind::Deleted, resource, object, Some(before), None)
     }
@@ -213,13 +218,13 @@ impl Changes {
         kind: ChangeKind,
         resource: &str,
         mut object: Arc<Value>,
-        before: Option<Before>,
+        before: Option<ObjectSummary>,
         old: Option<Old>,
-    ) -> Version {
+    ) -> ObjectVersion {
         self.revision += 1;
         Arc::make_mut(&mut object)["metadata"]["resourceVersion"] = Value::String(self.revision.to_string());
-        let new = Version::new(object);
-        self.log.push_back(Change {
+        let new = ObjectVersion::new(object);
+        self.log.push_back(ObjectChange {
             kind,
             resource: resource.to_string(),
             revision: self.revision,
@@ -241,7 +246,7 @@ impl Changes {
     }
 
     /// Removes the oldest changes, until the log is not longer than `most` returns. Keeps those that the simulation has not read.
-    fn forget(&mut self, most: impl Fn(&Change, Duration) -> usize) {
+    fn forget(&mut self, most: impl Fn(&ObjectChange, Duration) -> usize) {
         let now = self.clock.now();
         while let Some(oldest) = self.log.front() {
             // One round of the controllers can make more changes than `LOG`, and they read them later. All other parts of the
@@ -263,7 +268,7 @@ impl Changes {
     }
 }
 
-impl Change {
+impl ObjectChange {
     /// Returns the object after the change. After a deletion, this is its last state with the new version.
     pub fn object(&self) -> &Arc<Value> {
         self.new.tree()
@@ -271,7 +276,7 @@ impl Change {
 
     /// Returns this change for a reader that can be late. The log would keep what an old change must parse, and a new cluster can
     /// have hundreds of thousands of changes.
-    pub(crate) fn read(&self) -> Cow<'_, Change> {
+    pub(crate) fn read(&self) -> Cow<'_, ObjectChange> {
         if self.new.is_at_rest() { Cow::Owned(self.clone()) } else { Cow::Borrowed(self) }
     }
 
@@ -391,8 +396,12 @@ mod tests {
             assert_eq!(change(&mut store, delete), started);
             let deleted = store.unread(revision).next().unwrap().into_owned();
             assert!(object::terminating(deleted.object()));
-            let before =
-                Before { had_same_labels: true, had_same_spec: true, had_node: true, was_terminating: false };
+            let before = ObjectSummary {
+                had_same_labels: true,
+                had_same_spec: true,
+                had_node: true,
+                was_terminating: false,
+            };
             assert_eq!(deleted.before, Some(before));
             drop(deleted);
 

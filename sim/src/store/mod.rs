@@ -2,7 +2,7 @@
 
 mod changes;
 pub(crate) mod kind;
-mod named;
+mod namespace_index;
 mod pod_id;
 mod pod_index;
 pub(crate) mod text;
@@ -15,14 +15,14 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::changes::{Change, ChangeKind};
+pub(crate) use self::changes::{ChangeKind, ObjectChange};
 use self::changes::{Changes, MANY_PODS};
 use self::kind::KINDS;
-pub(crate) use self::kind::Kind;
-use self::named::Named;
+pub(crate) use self::kind::ObjectKind;
+use self::namespace_index::Named;
 pub(crate) use self::pod_id::PodId;
 pub(crate) use self::text::Calculated;
-pub(crate) use self::version::Version;
+pub(crate) use self::version::ObjectVersion;
 use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
@@ -31,7 +31,7 @@ use crate::random::Random;
 const MAX_IN_USE: usize = 500;
 
 /// The namespace (empty for cluster-wide objects) and the name.
-pub(crate) type Key = (String, String);
+pub(crate) type ObjectKey = (String, String);
 
 /// All objects of the API.
 #[derive(Default)]
@@ -40,18 +40,18 @@ pub struct Store {
     changes: Changes,
     random: Random,
     /// The pods that have settled and got a tree again, in this order.
-    in_use: RefCell<VecDeque<Key>>,
+    in_use: RefCell<VecDeque<ObjectKey>>,
 }
 
 /// A copy of all objects at one moment.
 #[derive(Clone, Default)]
-pub struct Snapshot(Objects);
+pub struct StoreSnapshot(Objects);
 
 /// The objects by plural resource, namespace and name.
 type Objects = BTreeMap<String, BTreeMap<String, Named>>;
 
 /// A stored object with its namespace and its name.
-pub(crate) type Listed<'s> = (&'s str, &'s str, &'s Version);
+pub(crate) type StoredObject<'s> = (&'s str, &'s str, &'s ObjectVersion);
 
 impl Store {
     /// Creates an empty store.
@@ -81,7 +81,7 @@ impl Store {
 
     /// Returns the same objects for a look at each of them. The trees of thousands of pods do not stay in memory.
     pub fn read_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = Arc<Value>> {
-        self.versions_in(resource, namespace).map(Version::read)
+        self.versions_in(resource, namespace).map(ObjectVersion::read)
     }
 
     /// Returns the pods with a label such as `app=web` in one namespace, in the same way.
@@ -104,7 +104,7 @@ impl Store {
     }
 
     /// Returns the stored version of an object.
-    pub(crate) fn version(&self, resource: &str, namespace: &str, name: &str) -> Option<&Version> {
+    pub(crate) fn version(&self, resource: &str, namespace: &str, name: &str) -> Option<&ObjectVersion> {
         self.objects.get(resource)?.get(namespace)?.get(name)
     }
 
@@ -114,7 +114,7 @@ impl Store {
         resource: &str,
         namespace: &str,
         name: &str,
-    ) -> impl Iterator<Item = Listed<'_>> {
+    ) -> impl Iterator<Item = StoredObject<'_>> {
         let all = self.objects.get(resource).into_iter();
         let first: (Bound<&str>, Bound<&str>) = (Bound::Included(namespace), Bound::Unbounded);
         let all = all.flat_map(move |all| all.range::<str, _>(first));
@@ -124,22 +124,25 @@ impl Store {
         })
     }
 
-    fn versions_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = &Version> {
+    fn versions_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = &ObjectVersion> {
         let named = self.objects.get(resource).and_then(|all| all.get(namespace));
         named.into_iter().flat_map(|named| named.after("")).map(|(_, version)| version)
     }
 
     /// Returns the pods of a node, sorted by namespace and name.
-    pub(crate) fn versions_on(&self, node: &str) -> impl Iterator<Item = Listed<'_>> {
+    pub(crate) fn versions_on(&self, node: &str) -> impl Iterator<Item = StoredObject<'_>> {
         self.pods(self.changes.pods.on_node(node))
     }
 
     /// Returns the pods with a label such as `tier=control-plane`, sorted by namespace and name.
-    pub(crate) fn versions_with(&self, label: &str) -> impl Iterator<Item = Listed<'_>> {
+    pub(crate) fn versions_with(&self, label: &str) -> impl Iterator<Item = StoredObject<'_>> {
         self.pods(self.changes.pods.with_label(label).into_iter())
     }
 
-    fn pods<'s>(&'s self, keys: impl Iterator<Item = &'s Key>) -> impl Iterator<Item = Listed<'s>> {
+    fn pods<'s>(
+        &'s self,
+        keys: impl Iterator<Item = &'s ObjectKey>,
+    ) -> impl Iterator<Item = StoredObject<'s>> {
         let all = self.objects.get("pods");
         keys.filter_map(move |(namespace, name)| {
             Some((namespace.as_str(), name.as_str(), all?.get(namespace)?.get(name)?))
@@ -147,7 +150,7 @@ impl Store {
     }
 
     /// Returns the tree of a stored version. A pod that was at rest is in use then.
-    fn tree<'s>(&'s self, version: &'s Version) -> &'s Arc<Value> {
+    fn tree<'s>(&'s self, version: &'s ObjectVersion) -> &'s Arc<Value> {
         let was_at_rest = version.is_at_rest();
         let tree = version.tree();
         if was_at_rest {
@@ -306,15 +309,15 @@ impl Store {
 
     /// Returns a copy of all stored objects. A run replaces most pods, so the copy soon has the only version of the old ones, and
     /// many of them must be at rest.
-    pub fn snapshot(&self) -> Snapshot {
+    pub fn snapshot(&self) -> StoreSnapshot {
         let mut objects = self.objects.clone();
         objects.iter_mut().for_each(|(resource, all)| rest_many(resource, all));
-        Snapshot(objects)
+        StoreSnapshot(objects)
     }
 
     /// Restores an earlier copy: removes newer objects and brings back deleted ones. Versions continue to
     /// rise, as after an etcd restore that bumps the revision.
-    pub fn restore(&mut self, snapshot: &Snapshot) {
+    pub fn restore(&mut self, snapshot: &StoreSnapshot) {
         let saved =
             |resource: &str, namespace: &str, name: &str| snapshot.0.get(resource)?.get(namespace)?.get(name);
         for [resource, namespace, name] in keys(&self.objects) {
@@ -328,7 +331,7 @@ impl Store {
             if now.is_some_and(|now| now.is(wanted)) {
                 continue;
             }
-            let old = now.map(Version::awake);
+            let old = now.map(ObjectVersion::awake);
             let object = Arc::unwrap_or_clone(wanted.read());
             let mut stored = self.changes.record(&resource, object, old);
             settle(&mut stored, &resource, self.changes.has_many_pods());
@@ -383,7 +386,7 @@ fn rest_many(resource: &str, all: &mut BTreeMap<String, Named>) {
 /// Returns a stored object. If there are many pods, a pod that has settled keeps only its text: no kubelet works on it, because it
 /// has no node, is Ready or has finished, and is not being deleted. The pods of `kube-system` keep their trees, because each test of
 /// a node reads them.
-fn settle(stored: &mut Version, resource: &str, has_many_pods: bool) -> Arc<Value> {
+fn settle(stored: &mut ObjectVersion, resource: &str, has_many_pods: bool) -> Arc<Value> {
     let object = stored.read();
     let is_idle = || pod::node(&object).is_empty() || pod::ready(&object) || pod::finished(&object);
     let may_rest = has_many_pods && resource == "pods" && object::namespace(&object) != "kube-system";

@@ -28,7 +28,7 @@ pub struct ActiveFault {
 
 /// The machines that can have a fault.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum FaultPlace {
     /// Each machine, also a host without a cluster.
     Host,
     /// Each machine of a cluster.
@@ -38,7 +38,7 @@ pub(crate) enum Place {
 }
 
 /// Defines `FaultKind` and its properties. A row has a name, the code in the fault catalogue, how often the fault
-/// occurs, its [`Place`], and a description in one line.
+/// occurs, its [`FaultPlace`], and a description in one line.
 macro_rules! catalogue {
     ($($kind:ident, $code:literal, $times:expr, $place:ident, $meaning:literal;)*) => {
         /// The kinds of fault.
@@ -64,8 +64,8 @@ macro_rules! catalogue {
             }
 
             /// Returns which machines can have the fault.
-            pub(crate) fn place(self) -> Place {
-                match self { $(FaultKind::$kind => Place::$place),* }
+            pub(crate) fn place(self) -> FaultPlace {
+                match self { $(FaultKind::$kind => FaultPlace::$place),* }
             }
 
             /// Returns what happens, in one line.
@@ -188,10 +188,10 @@ impl FaultKind {
 impl Fault {
     /// Returns an error if this fault does not occur on a host without a cluster.
     pub fn check_host(&self) -> Result<(), String> {
-        if self.kind.place() == Place::Host {
+        if self.kind.place() == FaultPlace::Host {
             return Ok(());
         }
-        let of_hosts = FaultKind::all().filter(|kind| kind.place() == Place::Host);
+        let of_hosts = FaultKind::all().filter(|kind| kind.place() == FaultPlace::Host);
         let others = of_hosts.map(FaultKind::code).collect::<Vec<_>>().join(", ");
         Err(format!("{} needs a cluster; hosts without one support {others}", self.kind.code()))
     }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 /// The namespace and the name of a release.
-pub(crate) type Key = (String, String);
+pub(crate) type ReleaseKey = (String, String);
 
 /// The releases. Each has all its revisions, the first one first.
-pub(crate) type Releases = BTreeMap<Key, Vec<Revision>>;
+pub(crate) type Releases = BTreeMap<ReleaseKey, Vec<Revision>>;
 
 /// One revision of a release.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ pub fn is_simulated_address(word: &str) -> bool {
 
 /// The options of `kubeadm init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct KubeadmLayout {
     /// Whether IPv6 is the first family of addresses.
     pub(crate) ipv6: bool,
     /// The port of the API server.
@@ -21,21 +21,21 @@ pub(crate) struct Layout {
     pub(crate) certificates: String,
 }
 
-impl Default for Layout {
-    fn default() -> Layout {
-        Layout { ipv6: false, api_port: API_PORT, certificates: "/etc/kubernetes/pki".to_string() }
+impl Default for KubeadmLayout {
+    fn default() -> KubeadmLayout {
+        KubeadmLayout { ipv6: false, api_port: API_PORT, certificates: "/etc/kubernetes/pki".to_string() }
     }
 }
 
-impl Layout {
+impl KubeadmLayout {
     /// Returns the layout of a shape.
-    pub(crate) fn of(shape: &Shape) -> Layout {
+    pub(crate) fn of(shape: &Shape) -> KubeadmLayout {
         let certificates = match &shape.certificates_dir {
             Some(folder) => folder.clone(),
             None if shape.components == Components::Kubespray => "/etc/kubernetes/ssl".to_string(),
-            None => Layout::default().certificates,
+            None => KubeadmLayout::default().certificates,
         };
-        Layout { ipv6: shape.ipv6, api_port: shape.api_port.unwrap_or(API_PORT), certificates }
+        KubeadmLayout { ipv6: shape.ipv6, api_port: shape.api_port.unwrap_or(API_PORT), certificates }
     }
 
     /// Returns the address of a host in the network of the nodes.

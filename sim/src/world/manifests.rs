@@ -2,7 +2,7 @@
 
 use indoc::formatdoc;
 
-use super::layout::{Layout, url};
+use super::layout::{KubeadmLayout, url};
 use super::node::{ETCD_DATA_DIR, Node};
 use crate::release::Release;
 
@@ -31,7 +31,7 @@ pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -
                 etcd = format!("    - --etcd-servers={}\n", url(layout.loopback(), 2379));
             }
             let mut client = String::new();
-            if layout.certificates != Layout::default().certificates {
+            if layout.certificates != KubeadmLayout::default().certificates {
                 client = format!(
                     "    - --kubelet-client-certificate={}/apiserver-kubelet-client.crt\n",
                     layout.certificates

@@ -30,14 +30,14 @@ use tokio::sync::{Notify, watch};
 
 pub use self::backend::Backend;
 use self::etcd::Etcd;
-pub(crate) use self::fault::Place;
+pub(crate) use self::fault::FaultPlace;
 pub use self::fault::{ActiveFault, Fault, FaultKind};
 pub use self::files::{File, Files};
 pub use self::gap::{Gap, GapCause};
 pub(crate) use self::heartbeat::Heartbeat;
 use self::helm::Releases;
 pub use self::images::Images;
-use self::managed::Managed;
+use self::managed::ProviderState;
 pub use self::node::{CommandRecord, Node};
 use self::nodes::Nodes;
 pub use self::packages::{Packages, Repository};
@@ -48,7 +48,7 @@ use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::store::{Snapshot, Store};
+use crate::store::{Store, StoreSnapshot};
 
 /// The state of the whole simulation.
 #[derive(Default)]
@@ -64,13 +64,13 @@ pub struct World {
     /// The files of the computer that runs kup. They exist only in memory.
     pub local_files: Files,
     /// The provider's state of a managed cluster.
-    pub managed: Option<Managed>,
+    pub managed: Option<ProviderState>,
     /// The etcd cluster.
     pub etcd: Etcd,
     /// The objects that the API had at the start.
-    pub(crate) initial_objects: Snapshot,
+    pub(crate) initial_objects: StoreSnapshot,
     /// The objects that the API had when each snapshot was saved, by revision.
-    pub(crate) snapshots: BTreeMap<u64, Snapshot>,
+    pub(crate) snapshots: BTreeMap<u64, StoreSnapshot>,
     /// The releases that helm has installed.
     pub(crate) releases: Releases,
     /// The bootstrap tokens that `kubeadm token create` has created.

@@ -9,7 +9,7 @@ use super::fault::ActiveFault;
 use super::files::Files;
 use super::heartbeat::Heartbeat;
 use super::images::Images;
-use super::layout::Layout;
+use super::layout::KubeadmLayout;
 use super::manifests::{image, manifest_path};
 use super::packages::{CONTAINERD, CRI_TOOLS, Packages};
 use super::service::Service;
@@ -54,7 +54,7 @@ pub struct Node {
     /// The IP address, if the host is a node of the cluster.
     pub address: String,
     /// The family of its addresses, and where kubeadm puts the API server and the certificates.
-    pub(crate) layout: Layout,
+    pub(crate) layout: KubeadmLayout,
     /// Whether the node runs the static pods of a control plane.
     pub control_plane: bool,
     /// Whether the node runs an etcd member.

@@ -72,15 +72,22 @@ impl DerefMut for Nodes {
 mod tests {
 
     use super::*;
-    use crate::node::install::Role;
+    use crate::node::install::MachineRole;
     use crate::shape::PackageManager;
 
     #[test]
     fn nodes_remember_which_of_them_can_have_changed() {
         let mut nodes = Nodes::default();
         for (index, name) in ["w1", "w2", "w3"].into_iter().enumerate() {
-            let node =
-                Node::new(name, index, Role::Worker, PackageManager::Apt, "v1.33.4", 7, Default::default());
+            let node = Node::new(
+                name,
+                index,
+                MachineRole::Worker,
+                PackageManager::Apt,
+                "v1.33.4",
+                7,
+                Default::default(),
+            );
             nodes.insert(name.to_string(), node);
         }
         let changed = |nodes: &Nodes, access| {

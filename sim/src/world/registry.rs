@@ -1,4 +1,4 @@
-//! The images of applications that a registry does not serve to everyone.
+//! The images of workloads that a registry does not serve to everyone.
 
 /// Why a pull fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

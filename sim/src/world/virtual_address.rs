@@ -1,7 +1,7 @@
 //! The virtual address of the API. keepalived or kube-vip runs on each control plane node, and gives the address to one of them.
 
 use super::World;
-use super::layout::Layout;
+use super::layout::KubeadmLayout;
 use super::manifests::manifest_path;
 use super::node::Node;
 use super::service::Service;
@@ -12,7 +12,7 @@ const ENDPOINT: &str = "api.sim";
 
 /// Returns the address of this name, which no node has by itself. It is virtual, or leads to a load balancer outside the cluster.
 fn endpoint_address(world: &World) -> String {
-    Layout::of(&world.shape).address(255, if world.shape.virtual_address.is_some() { 10 } else { 1 })
+    KubeadmLayout::of(&world.shape).address(255, if world.shape.virtual_address.is_some() { 10 } else { 1 })
 }
 
 impl World {

@@ -10,13 +10,13 @@
 use std::path::PathBuf;
 
 use dsl::program::TARGET;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use operations::options::sim::{DEFAULT_SHAPE, is_shape_file};
-use operations::options::{Job, RunOptions, Upgrade, sets};
+use operations::options::{Job, RunOptions, UpgradeRequest, sets};
 use operations::plan::default_cluster;
 use operations::playbook::compile;
 use operations::upgrade::parameter;
-use operations::{Context, Error, Result};
+use operations::{CommandContext, Error, Result};
 
 use super::whole_number;
 
@@ -101,7 +101,7 @@ fn version(text: &str) -> Result<String, &'static str> {
     if ["latest", "newest", "next", "stable"].contains(&text) {
         return Ok(text.to_string());
     }
-    Release::read(text)
+    WantedVersion::read(text)
         .map(|_| text.to_string())
         .map_err(|_| "only a version such as v1.37 can follow the playbook")
 }
@@ -118,23 +118,23 @@ impl RunArgs {
     }
 
     /// Returns the upgrade to a version with these options.
-    pub(crate) fn upgrade(&self, version: &str) -> Result<Upgrade> {
-        if let Some(other) = self.target.as_ref().filter(|_| Release::read(version).is_ok()) {
+    pub(crate) fn upgrade(&self, version: &str) -> Result<UpgradeRequest> {
+        if let Some(other) = self.target.as_ref().filter(|_| WantedVersion::read(version).is_ok()) {
             return Err(Error::usage(format!("two versions were given: `{version}` and `{other}`"))
                 .hint("remove one of them"));
         }
         let own_options = self.named_settings().into_iter().map(|(name, _)| name.to_string()).collect();
-        Upgrade::new(version, self.options(), own_options)
+        UpgradeRequest::new(version, self.options(), own_options)
     }
 
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
     pub(crate) fn names_a_version(&self) -> bool {
         let Some(word) = self.options().file else { return false };
-        !word.is_file() && Release::read(&word.to_string_lossy()).is_ok()
+        !word.is_file() && WantedVersion::read(&word.to_string_lossy()).is_ok()
     }
 
     /// Gives `--sim` its shape, if it has none.
-    pub(super) fn choose_shape(&mut self, cx: &Context, key: Option<&str>) {
+    pub(super) fn choose_shape(&mut self, cx: &CommandContext, key: Option<&str>) {
         self.correct_sim();
         let options = self.options();
         if options.sim.as_deref() == Some(DEFAULT_SHAPE) {

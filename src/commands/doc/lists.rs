@@ -11,9 +11,9 @@ use operations::wording::count;
 
 use super::answer::Answer;
 use crate::cli::Cli;
-use crate::doc::pages::{self, Group};
+use crate::doc::pages::{self, PageGroup};
 use crate::doc::search::Hit;
-use crate::doc::{Playbook, Reference, Verb, Word};
+use crate::doc::{FullReference, PlaybookDoc, VerbDoc, WordDoc};
 use crate::layout::{Layout, padded, prose_rows};
 use crate::report::line;
 use crate::style::{BOLD, CYAN, DIM, RESET};
@@ -40,13 +40,13 @@ pub(super) fn index(answer: &mut Answer) {
 }
 
 /// Lists the verbs, the playbooks and the words of the language for programs.
-pub(super) fn as_json(answer: &mut Answer, reference: &Reference) {
+pub(super) fn as_json(answer: &mut Answer, reference: &FullReference) {
     verbs(answer, reference.verbs());
     for playbook in &reference.playbooks {
         answer.text(&line(playbook));
     }
     for word in dsl::vocabulary::words().iter() {
-        answer.text(&line(&Word::from(word)));
+        answer.text(&line(&WordDoc::from(word)));
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn all_pages(answer: &mut Answer) {
     answer.prose("`kup doc NAME` prints a page. `kup doc --site DIR` exports all pages as HTML.");
 }
 
-fn describe(answer: &mut Answer, group: &Group) {
+fn describe(answer: &mut Answer, group: &PageGroup) {
     let width = group.pages.iter().map(|(page, _)| page.name.len()).max().unwrap_or(0);
     answer.prose(&format!("{}:", group.title));
     for (page, about) in &group.pages {
@@ -69,10 +69,10 @@ fn describe(answer: &mut Answer, group: &Group) {
 }
 
 /// Lists the playbooks that fit the cluster, and the extensions.
-pub(super) fn playbooks(answer: &mut Answer, cli: &Cli, reference: &Reference) {
+pub(super) fn playbooks(answer: &mut Answer, cli: &Cli, reference: &FullReference) {
     let layout = answer.layout();
     let kind = kind_of_cluster(cli);
-    let (fitting, others): (Vec<&Playbook>, Vec<&Playbook>) =
+    let (fitting, others): (Vec<&PlaybookDoc>, Vec<&PlaybookDoc>) =
         reference.playbooks.iter().partition(|playbook| kind.is_none_or(|kind| kind.fits(playbook.text)));
 
     answer.prose("Playbooks (run with `kup run std/NAME`, view with `kup doc std/NAME`):\n");
@@ -111,8 +111,8 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
 }
 
 /// Lists some verbs, each with its first sentence and its module.
-pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v Verb>) {
-    for verb @ Verb { name, module, .. } in verbs {
+pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v VerbDoc>) {
+    for verb @ VerbDoc { name, module, .. } in verbs {
         answer.object(verb, |layout| {
             row(
                 layout,

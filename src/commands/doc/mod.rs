@@ -17,9 +17,9 @@ use operations::{Error, Exit, Result, one_line, printable, shell_word};
 
 use self::answer::Answer;
 use crate::cli::Cli;
-use crate::doc::pages::{self, Page};
+use crate::doc::pages::{self, ManualPage};
 use crate::doc::search::search;
-use crate::doc::{PageLine, Playbook, Reference, Verb, Word, site, terminal};
+use crate::doc::{FullReference, PageLine, PlaybookDoc, VerbDoc, WordDoc, site, terminal};
 use crate::layout::{Layout, prose_rows};
 use crate::style::{BOLD, DIM, GREEN, RESET};
 use crate::terminal::Console;
@@ -32,7 +32,7 @@ const MONITORING: [(&str, &str); 2] = [
 
 /// Prints the documentation of a topic, or a list of topics.
 pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Path>) -> Result<Exit> {
-    let reference = Reference::shipped();
+    let reference = FullReference::shipped();
     if let Some(folder) = folder {
         return write(cli.console, &reference, folder);
     }
@@ -52,7 +52,7 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
 
 /// Adds what a topic means, and where else it appears. Of several meanings, a person gets the page, and a program gets the
 /// verbs. Files, playbooks and modules are printed alone, because people copy them.
-fn look_up(answer: &mut Answer, reference: &Reference, topic: &str, source: bool) -> Result<()> {
+fn look_up(answer: &mut Answer, reference: &FullReference, topic: &str, source: bool) -> Result<()> {
     if let Some(text) = shipped_file(topic) {
         answer.text(text);
         return Ok(());
@@ -100,7 +100,7 @@ fn shipped_file(name: &str) -> Option<&'static str> {
     stdlib::scripts::ALL.iter().find(|script| script.name() == name).map(|script| script.text())
 }
 
-fn add_page(answer: &mut Answer, page: &Page, source: bool) {
+fn add_page(answer: &mut Answer, page: &ManualPage, source: bool) {
     if page.is_section() {
         add_section(answer, page, source);
     } else {
@@ -108,18 +108,18 @@ fn add_page(answer: &mut Answer, page: &Page, source: bool) {
     }
 }
 
-fn add_section(answer: &mut Answer, section: &Page, source: bool) {
+fn add_section(answer: &mut Answer, section: &ManualPage, source: bool) {
     answer.object(&PageLine::from(section), |_| page_text(section, source));
     answer.note(format!("full page: kup doc {}", section.name));
 }
 
-fn page_text(page: &Page, source: bool) -> String {
+fn page_text(page: &ManualPage, source: bool) -> String {
     let text = if source { page.text.to_string() } else { terminal::formatted(page, terminal::width()) };
     text.trim_end().to_string()
 }
 
 /// Adds the module or the playbook with a name. Returns false if there is none.
-fn add_library(answer: &mut Answer, reference: &Reference, name: &str, source: bool) -> Result<bool> {
+fn add_library(answer: &mut Answer, reference: &FullReference, name: &str, source: bool) -> Result<bool> {
     let playbook = reference.playbooks.iter().find(|playbook| playbook.name == name);
     if let Some(module) = reference.modules.iter().find(|module| module.name == name) {
         // A module without verbs has only settings.
@@ -152,7 +152,7 @@ fn add_library(answer: &mut Answer, reference: &Reference, name: &str, source: b
 }
 
 /// Explains that a name refers to both a module and a playbook.
-fn same_name(playbook: &Playbook) -> String {
+fn same_name(playbook: &PlaybookDoc) -> String {
     let name = &playbook.name;
     let about = playbook.doc.lines().next().unwrap_or_default().trim();
     format!(
@@ -169,13 +169,13 @@ fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
         let hint = format!("run `kup check {}` to see the errors", shell_word(file));
         return Err(Error::usage(format!("`{file}` is not a valid playbook")).hint(hint));
     }
-    let playbook = Playbook::of(file.to_string(), &checked);
+    let playbook = PlaybookDoc::of(file.to_string(), &checked);
     answer.object(&playbook, |layout| with_wrapped_comments(&printable(&playbook.with_settings()), layout));
     Ok(())
 }
 
 /// Adds the verb with a name, or else lists those that begin with it. Returns false if there are none.
-fn add_verbs(answer: &mut Answer, reference: &Reference, name: &str, source: bool) -> bool {
+fn add_verbs(answer: &mut Answer, reference: &FullReference, name: &str, source: bool) -> bool {
     if let Some(verb) = reference.verbs().find(|verb| verb.name == aliases::stored(name)) {
         match reference.modules.iter().find(|module| source && module.name == verb.module) {
             Some(module) => answer.text(module.text),
@@ -185,13 +185,13 @@ fn add_verbs(answer: &mut Answer, reference: &Reference, name: &str, source: boo
     }
 
     let start = format!("{name} ");
-    let longer: Vec<&Verb> =
+    let longer: Vec<&VerbDoc> =
         reference.verbs().filter(|verb| aliases::current(&verb.name).starts_with(&start)).collect();
     lists::verbs(answer, longer.iter().copied());
     !longer.is_empty()
 }
 
-fn verb_text(Verb { name, module, doc, header, .. }: &Verb, layout: Layout) -> String {
+fn verb_text(VerbDoc { name, module, doc, header, .. }: &VerbDoc, layout: Layout) -> String {
     let name = aliases::current(name);
     let indented = |text: &str| text.lines().map(|line| format!("\n  {line}")).collect::<String>();
     let mut about = doc.clone();
@@ -234,7 +234,7 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
 
     for word in found {
         let head = format!("{BOLD}{}{RESET}  {DIM}{}{RESET}  ", word.name, word.kind);
-        answer.object(&Word::from(word), |layout| layout.wrap(&head, &word.doc));
+        answer.object(&WordDoc::from(word), |layout| layout.wrap(&head, &word.doc));
     }
     if let Some(section) = section
         && !answer.is_json()
@@ -247,7 +247,7 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
 }
 
 /// Adds the playbook or the error with this name, and the pages that mention it. Returns false if there are none.
-fn add_search(answer: &mut Answer, reference: &Reference, topic: &str, has_entry: bool) -> bool {
+fn add_search(answer: &mut Answer, reference: &FullReference, topic: &str, has_entry: bool) -> bool {
     let namesake = namesake(reference, topic);
     let hits = search(pages::all(), aliases::current(topic));
     if namesake.is_none() && hits.is_empty() {
@@ -267,7 +267,7 @@ fn add_search(answer: &mut Answer, reference: &Reference, topic: &str, has_entry
 }
 
 /// Does the same after a page. This is a short note, so that it is still visible when the pager has closed.
-fn note_other_places(answer: &mut Answer, reference: &Reference, page: &Page, topic: &str) {
+fn note_other_places(answer: &mut Answer, reference: &FullReference, page: &ManualPage, topic: &str) {
     let layout = answer.layout();
     if let Some(namesake) = namesake(reference, topic) {
         answer.note(layout.line(&namesake));
@@ -281,7 +281,7 @@ fn note_other_places(answer: &mut Answer, reference: &Reference, page: &Page, to
 }
 
 /// Points to the playbook, the extension or the error code that a word names.
-fn namesake(reference: &Reference, word: &str) -> Option<String> {
+fn namesake(reference: &FullReference, word: &str) -> Option<String> {
     let code = word.to_uppercase();
     if explanations().iter().any(|page| page.code == code) {
         return Some(format!("`kup explain {code}` explains this error"));
@@ -297,7 +297,7 @@ fn namesake(reference: &Reference, word: &str) -> Option<String> {
 }
 
 /// Returns the error for a topic without an entry.
-fn not_found(reference: &Reference, topic: &str) -> Error {
+fn not_found(reference: &FullReference, topic: &str) -> Error {
     let error = Error::usage(format!("there is no page, verb, module or playbook named `{topic}`"));
     if let Some(namesake) = namesake(reference, topic) {
         return error.hint(namesake);
@@ -317,7 +317,7 @@ fn not_found(reference: &Reference, topic: &str) -> Error {
 }
 
 /// Writes the HTML pages to a folder, which is created if necessary.
-fn write(console: Console, reference: &Reference, folder: &Path) -> Result<Exit> {
+fn write(console: Console, reference: &FullReference, folder: &Path) -> Result<Exit> {
     let fail = |e: std::io::Error| Error::of_file(Exit::Usage, "write", folder, &e);
     let files = site::files(reference);
     fs::create_dir_all(folder).map_err(fail)?;

@@ -11,7 +11,7 @@ use operations::error::reason;
 use operations::files::loader;
 use operations::{Error, Exit, Result};
 use runtime::file;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::syntax::{is_odd_space, toml_mistake};
 
 use super::inventory::{Entry, Inventory};

@@ -15,8 +15,8 @@ use indexmap::IndexSet;
 use operations::files::atomic_write;
 use operations::plan::params::pairs;
 use operations::{Error, Exit, Result, shell_word};
-use runtime::hinted::Hinted;
-use stdlib::hosts::Role;
+use runtime::hinted_error::Hinted;
+use stdlib::hosts::HostRole;
 
 use self::inventory::{ALL, Inventory, UNGROUPED};
 use self::ssh::Login;
@@ -33,7 +33,7 @@ struct Host {
     /// The name of its node.
     name: String,
     login: Login,
-    roles: Vec<Role>,
+    roles: Vec<HostRole>,
     groups: IndexSet<String>,
     /// The names and addresses that its node can have.
     addresses: Vec<String>,
@@ -42,7 +42,7 @@ struct Host {
 /// The meaning of the name of a group for its hosts.
 #[derive(PartialEq)]
 enum Meaning {
-    Role(Role),
+    Role(HostRole),
     /// A group such as `nodes`. Some inventories have the workers in it, and others all machines.
     Nodes,
     /// They are nodes, with any role.
@@ -169,15 +169,15 @@ fn nodes_are_workers(of_hosts: &[&[Meaning]]) -> bool {
     let has_host_with = |wanted: &[Meaning]| {
         of_hosts.iter().any(|meanings| wanted.iter().all(|meaning| meanings.contains(meaning)))
     };
-    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(Role::ControlPlane)])
-        && has_host_with(&[Meaning::Role(Role::Worker)]);
-    has_host_with(&[Meaning::Role(Role::ControlPlane)]) && !nodes_are_all
+    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(HostRole::ControlPlane)])
+        && has_host_with(&[Meaning::Role(HostRole::Worker)]);
+    has_host_with(&[Meaning::Role(HostRole::ControlPlane)]) && !nodes_are_all
 }
 
 /// Gives a host in a group such as `nodes` the role of a worker, or notes that its role is unknown.
 fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes: &mut IndexSet<String>) {
     if nodes_are_workers {
-        meanings.push(Meaning::Role(Role::Worker));
+        meanings.push(Meaning::Role(HostRole::Worker));
     } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
         let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
         notes.insert(format!(
@@ -237,13 +237,13 @@ fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
     let has_k3s = ["agent", "agents", "k3s_cluster"].iter().any(|name| inventory.groups.contains_key(*name));
 
     Some(match short.unwrap_or(&name).trim_end_matches('s').trim_end_matches("node") {
-        "controlplane" | "master" | "controller" | "cp" => Meaning::Role(Role::ControlPlane),
-        "server" if short.is_some() || has_k3s => Meaning::Role(Role::ControlPlane),
-        "etcd" => Meaning::Role(Role::Etcd),
+        "controlplane" | "master" | "controller" | "cp" => Meaning::Role(HostRole::ControlPlane),
+        "server" if short.is_some() || has_k3s => Meaning::Role(HostRole::ControlPlane),
+        "etcd" => Meaning::Role(HostRole::Etcd),
         "" if !name.trim_end_matches('s').ends_with("node") => Meaning::Cluster,
         // In Kubespray and kubeasz, `kube_node` always has the workers.
         "" if name != "kubenode" => Meaning::Nodes,
-        "" | "worker" | "agent" | "minion" => Meaning::Role(Role::Worker),
+        "" | "worker" | "agent" | "minion" => Meaning::Role(HostRole::Worker),
         "cluster" => Meaning::Cluster,
         "bastion" => Meaning::Bastion,
         _ => return None,
@@ -266,11 +266,11 @@ impl Host {
             notes.insert(format!("`{name}` is not copied: {instead}; see `kup doc ssh`"));
         }
 
-        let mut roles = vec![Role::ControlPlane, Role::Etcd, Role::Worker];
+        let mut roles = vec![HostRole::ControlPlane, HostRole::Etcd, HostRole::Worker];
         roles.retain(|role| meanings.contains(&Meaning::Role(*role)));
         // For Ansible, a control plane node that runs pods is also a worker.
-        if roles.contains(&Role::ControlPlane) {
-            roles.retain(|role| *role != Role::Worker);
+        if roles.contains(&HostRole::ControlPlane) {
+            roles.retain(|role| *role != HostRole::Worker);
         }
 
         let name =

@@ -3,7 +3,7 @@
 
 use indexmap::{IndexMap, IndexSet};
 use runtime::address::Address;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 
 use super::pattern::split_user;
 use super::variables::{Variables, is_secret, lookup};
@@ -62,7 +62,7 @@ impl Login {
 
     /// Adds the options in the arguments of ssh. Returns the names of those that it cannot copy.
     fn add_options(&mut self, words: Vec<String>) -> Vec<String> {
-        let mut left_out = Vec::new();
+        let mut excluded = Vec::new();
         let mut words = words.into_iter().peekable();
         while let Some(word) = words.next() {
             let (flag, rest) = match word.split_at_checked(2) {
@@ -74,10 +74,10 @@ impl Login {
             // The value is the rest of the word, as in `-p22`, or the next word.
             let value = words.next_if(|next| rest.is_empty() && !next.starts_with('-'));
             if let Err(option) = self.add_option(flag, value.as_deref().unwrap_or(rest)) {
-                left_out.push(option);
+                excluded.push(option);
             }
         }
-        left_out
+        excluded
     }
 
     /// Adds an option of ssh. As for ssh, the first value counts. Fails with the name of an option that kup does not copy.

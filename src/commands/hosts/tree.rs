@@ -1,7 +1,7 @@
 //! Parses an Ansible inventory that is a tree of groups: YAML, JSON or TOML. It can contain passwords, so a message never
 //! quotes a value.
 
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::syntax::is_odd_space;
 use runtime::yaml::{self, Dialect};
 use serde_json::Value as Json;

@@ -1,6 +1,6 @@
 //! The values of Ansible's variables, which can refer to each other.
 
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use serde_json::Value as Json;
 
 /// Variables by their names.

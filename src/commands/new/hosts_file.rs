@@ -2,7 +2,7 @@
 
 use operations::{Error, Exit, Result};
 use runtime::address::Address;
-use stdlib::hosts::{self, Role};
+use stdlib::hosts::{self, HostRole};
 use stdlib::inventory::{ClusterListing, destinations};
 
 /// Returns a hosts file with all nodes of a cluster. `destination` is written as for `--ssh`: `ops@InternalIP`.
@@ -28,16 +28,16 @@ pub(super) fn of_hosts(written: &[String]) -> Result<String> {
 }
 
 /// Formats a host. Fields with their default are left out.
-pub(crate) fn entry(name: &str, ssh: &str, roles: &[Role]) -> String {
+pub(crate) fn entry(name: &str, ssh: &str, roles: &[HostRole]) -> String {
     let mut text = format!("\n[[host]]\nname = {name:?}\n");
     if ssh != name {
         text.push_str(&format!("ssh = {ssh:?}\n"));
     }
     if !roles.is_empty() {
         let roles = roles.iter().map(|role| match role {
-            Role::ControlPlane => "\"control-plane\"",
-            Role::Etcd => "\"etcd\"",
-            Role::Worker => "\"worker\"",
+            HostRole::ControlPlane => "\"control-plane\"",
+            HostRole::Etcd => "\"etcd\"",
+            HostRole::Worker => "\"worker\"",
         });
         text.push_str(&format!("roles = [{}]\n", roles.collect::<Vec<_>>().join(", ")));
     }
@@ -56,15 +56,15 @@ mod tests {
 
     use super::*;
 
-    fn node(name: &str, address: &str, roles: &[Role]) -> ListedNode {
+    fn node(name: &str, address: &str, roles: &[HostRole]) -> ListedNode {
         let addresses = [("InternalIP", address), ("Hostname", name)];
         let addresses = addresses.map(|(kind, value)| (kind.to_string(), value.to_string())).to_vec();
         ListedNode { name: name.to_string(), roles: roles.to_vec(), addresses }
     }
 
     fn cluster() -> ClusterListing {
-        let cp1 = node("cp1", "10.0.0.1", &[Role::ControlPlane, Role::Etcd]);
-        let w1 = node("w1", "10.0.0.11", &[Role::Worker]);
+        let cp1 = node("cp1", "10.0.0.1", &[HostRole::ControlPlane, HostRole::Etcd]);
+        let w1 = node("w1", "10.0.0.11", &[HostRole::Worker]);
         ClusterListing { version: None, next: None, nodes: vec![cp1, w1] }
     }
 

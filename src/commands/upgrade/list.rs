@@ -1,7 +1,7 @@
 //! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
 
 use dsl::value::Minor;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use jiff::civil::Date;
 use operations::advice::before_run::WayOut;
 use operations::environment::Environment;
@@ -9,7 +9,7 @@ use operations::options::RunOptions;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
-use operations::plan::verdict::Reason;
+use operations::plan::verdict::VerdictReason;
 use operations::prepare::{Connection, Connector};
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
@@ -158,7 +158,7 @@ impl Row {
             takes: None,
         };
 
-        let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
+        let args = Target::choose(cluster, &WantedVersion::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
             target.options(&args.upgrade(&target.version)?)
@@ -192,7 +192,7 @@ impl Row {
 
         let verdict = &review.verdict;
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
-        self.reasons = reasons.iter().map(Reason::line).collect();
+        self.reasons = reasons.iter().map(VerdictReason::line).collect();
         self.verdict = verdict.word();
         Ok(())
     }

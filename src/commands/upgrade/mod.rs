@@ -7,14 +7,14 @@ pub(super) mod version;
 use std::path::Path;
 
 use dsl::program::TARGET;
-use operations::options::Upgrade;
+use operations::options::UpgradeRequest;
 use operations::playbook::compile;
 use operations::prepare::Connector;
 use operations::{Error, Exit, Result, shell_word};
 
 use super::run::NewRun;
 use crate::cli::Cli;
-use crate::cli::args::{PlanForm, RunCommand, UpgradeArgs};
+use crate::cli::args::{PlanForm, RunCommandArgs, UpgradeArgs};
 use crate::report::plan::plan_value;
 use crate::run::findings::shows_summary;
 use crate::style::{CYAN, RESET, Style};
@@ -46,7 +46,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
 }
 
 /// Shows the plan for a version.
-pub(super) fn plan(cli: &Cli, upgrade: &Upgrade, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
+pub(super) fn plan(cli: &Cli, upgrade: &UpgradeRequest, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
     let mut connector = Connector::new(true);
     let options = version::resolve(cli, upgrade, None, Some(&mut connector))?;
     same_as(cli, &(options.as_playbook().command("plan", &cli.context.global) + &form.words()));
@@ -54,7 +54,7 @@ pub(super) fn plan(cli: &Cli, upgrade: &Upgrade, form: &PlanForm, is_untrusted: 
 }
 
 /// Upgrades the cluster to a version.
-pub(super) fn run(cli: &Cli, upgrade: &Upgrade, command: RunCommand) -> Result<Exit> {
+pub(super) fn run(cli: &Cli, upgrade: &UpgradeRequest, command: RunCommandArgs) -> Result<Exit> {
     let mut connector = Connector::new(!command.yes);
     let args = version::resolve(cli, upgrade, command.key.as_deref(), Some(&mut connector))?;
     let command = NewRun { args, ..NewRun::from(command) };

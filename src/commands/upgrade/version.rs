@@ -5,9 +5,9 @@ use std::path::Path;
 use dsl::eval::Data;
 use dsl::program::TARGET;
 use dsl::value::Minor;
-use dsl::written::Release;
+use dsl::written::WantedVersion;
 use engine::params::{Origin, RawValue};
-use operations::options::{Job, RunOptions, Upgrade};
+use operations::options::{Job, RunOptions, UpgradeRequest};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::playbook::compile;
@@ -36,7 +36,7 @@ pub(crate) fn or_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
 /// Returns the options of an upgrade. An open upgrade, or the run with `key`, keeps its target.
 pub(super) fn resolve(
     cli: &Cli,
-    upgrade: &Upgrade,
+    upgrade: &UpgradeRequest,
     key: Option<&str>,
     connector: Option<&mut Connector>,
 ) -> Result<RunOptions> {
@@ -125,7 +125,7 @@ pub(crate) fn require(
 fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<Target> {
     loop {
         let answer = cli.console.ask_text(&format!("{BOLD}Target version{RESET}: "))?;
-        let Ok(wanted) = Release::read(&answer) else {
+        let Ok(wanted) = WantedVersion::read(&answer) else {
             cli.console.alarm("enter a version, or press Ctrl-C to cancel");
             continue;
         };

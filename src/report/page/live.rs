@@ -8,7 +8,7 @@ use operations::plan::estimate::about;
 use operations::wording::{count, took};
 
 use super::{line, text};
-use crate::report::{Pools, Snapshot};
+use crate::report::{NodesByPool, RunSnapshot};
 
 /// The number of listed steps and events.
 const SHOWN: usize = 8;
@@ -21,7 +21,7 @@ pub(crate) struct Live {
 
 impl Live {
     /// Writes how many nodes and steps are done. The script shows the first paragraph when the server does not answer.
-    pub(super) fn progress(&self, out: &mut String, run: &Snapshot<'_>) {
+    pub(super) fn progress(&self, out: &mut String, run: &RunSnapshot<'_>) {
         let plan = run.saved.plan();
         let state = run.saved.state();
         let states = plan.ids().map(|id| state.step(id).state);
@@ -29,7 +29,7 @@ impl Live {
         let all = plan.steps.len();
         let skipped = if state.exceptions.is_empty() { "" } else { " or skipped" };
 
-        let nodes = Pools::of(run.saved).total();
+        let nodes = NodesByPool::of(run.saved).total();
         let nodes = if nodes.is_empty() { nodes } else { format!("<b>nodes: {nodes}</b><br>") };
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
 
@@ -46,7 +46,7 @@ impl Live {
 }
 
 /// Writes the steps that are under way, except those that wait, which have a cause. Then writes the newest events.
-pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
+pub(super) fn activity(out: &mut String, run: &RunSnapshot<'_>, log: &str) {
     if run.alive {
         under_way(out, run);
     }
@@ -58,7 +58,7 @@ pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
 }
 
 /// Lists the active steps with their times. Those that wait for something are left out, because they appear as causes.
-fn under_way(out: &mut String, run: &Snapshot<'_>) {
+fn under_way(out: &mut String, run: &RunSnapshot<'_>) {
     let mut active: Vec<(StepId, u64)> = Vec::new();
     for (id, step) in &run.saved.summary().steps {
         let Some(since) = step.active_since else { continue };

@@ -3,7 +3,7 @@
 //! the present. `head.html` and `foot.html` are templates for `format!`.
 
 mod axis;
-mod harm;
+mod downtime;
 mod history;
 mod live;
 mod output;
@@ -18,18 +18,18 @@ use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Activity, Attempt, Decision, Period, StepResult, StepSummary};
+use operations::record::summary::{Activity, Attempt, RecordedDecision, StepPeriod, StepResult, StepSummary};
 use operations::wording::{clock, count, setting_name, took};
 use operations::{one_line, printable};
-use stdlib::host::cause::chain;
+use stdlib::host::log_cause::chain;
 
 use self::axis::Axis;
 use self::history::{History, Pause};
 pub(crate) use self::live::Live;
 use super::text::Text;
-use super::{Pools, Snapshot, node_lines, state_text, warning_lines};
+use super::{NodesByPool, RunSnapshot, node_lines, state_text, warning_lines};
 use crate::html;
-use crate::report::why::Cause;
+use crate::report::why::WhyNode;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.
 const MAX_ROWS: usize = 300;
@@ -39,7 +39,7 @@ const MIN_WAIT_MS: u64 = 5000;
 /// Renders the page of a run. `next` are the alternatives for continuing it, and `remaining` says what remains for its exceptions.
 /// With `live`, this is the page that `kup watch` serves, whose script replaces the content when the run changes.
 pub(crate) fn page(
-    snapshot: &Snapshot<'_>,
+    snapshot: &RunSnapshot<'_>,
     remaining: &[String],
     next: &[Proposal],
     live: Option<&Live>,
@@ -52,13 +52,13 @@ pub(crate) fn page(
     // First the present.
     let mut out = head(snapshot, live.is_some());
     state(&mut out, snapshot, remaining, next, live);
-    nodes(&mut out, &Pools::of(saved));
+    nodes(&mut out, &NodesByPool::of(saved));
     if live.is_some() {
         live::activity(&mut out, snapshot, &log);
     }
 
     // Then the record of the run.
-    harm::totals(&mut out, saved.scheduler().plan(), history);
+    downtime::totals(&mut out, saved.scheduler().plan(), history);
     facts(&mut out, snapshot, history);
     differences(&mut out, history);
     timeline(&mut out, plan, history);
@@ -73,7 +73,7 @@ pub(crate) fn page(
 }
 
 /// Returns the beginning of the page, with the title, the cluster and the state.
-fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
+fn head(snapshot: &RunSnapshot<'_>, is_live: bool) -> String {
     let saved = snapshot.saved;
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
@@ -110,7 +110,7 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
 /// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
 fn state(
     out: &mut String,
-    snapshot: &Snapshot<'_>,
+    snapshot: &RunSnapshot<'_>,
     remaining: &[String],
     next: &[Proposal],
     live: Option<&Live>,
@@ -160,9 +160,9 @@ fn alternatives(out: &mut String, saved: &RunRecord, next: &[Proposal]) {
 }
 
 /// Writes the progress of each pool, and the nodes that need attention.
-fn nodes(out: &mut String, pools: &Pools) {
-    table(out, "Pools", &Pools::HEADS, escaped(&pools.rows()));
-    table(out, "Nodes that need attention", &Pools::PROBLEM_HEADS, escaped(&pools.problems()));
+fn nodes(out: &mut String, pools: &NodesByPool) {
+    table(out, "Pools", &NodesByPool::HEADS, escaped(&pools.rows()));
+    table(out, "Nodes that need attention", &NodesByPool::PROBLEM_HEADS, escaped(&pools.problems()));
 }
 
 fn escaped<const N: usize>(rows: &[[String; N]]) -> Vec<Vec<String>> {
@@ -179,7 +179,7 @@ fn line(of: &str) -> String {
 }
 
 /// Writes the section "Run": who began it, how long it took, and its parameters and exceptions.
-fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
+fn facts(out: &mut String, snapshot: &RunSnapshot<'_>, history: &History) {
     let saved = snapshot.saved;
     let header = &saved.recorded.header;
     let plan = saved.plan();
@@ -203,7 +203,7 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
         ("duration", snapshot.time_spent().text()),
         ("steps", format!("{} in the plan: {}", plan.steps.len(), tally(saved))),
         ("parameters", chosen),
-        ("excluded", saved.left_out().join(", ")),
+        ("excluded", saved.excluded().join(", ")),
         ("accepted", accepted.collect::<Vec<_>>().join("; ")),
         ("allowed", allowed.collect::<Vec<_>>().join("; ")),
     ];
@@ -261,7 +261,7 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
     params.join("; ")
 }
 
-fn causes(out: &mut String, all: &[&Cause]) {
+fn causes(out: &mut String, all: &[&WhyNode]) {
     if all.is_empty() {
         return;
     }
@@ -280,7 +280,7 @@ fn causes(out: &mut String, all: &[&Cause]) {
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
 fn timeline(out: &mut String, plan: &Plan, history: &History) {
     let run = &history.summary;
-    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &Period)>> = IndexMap::new();
+    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &StepPeriod)>> = IndexMap::new();
     for (id, step) in &run.steps {
         let node = plan.step(*id).node.as_deref().unwrap_or("-");
         for period in &step.periods {
@@ -301,7 +301,7 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
     }
     out.push_str("</div></div>\n");
 
-    harm::rows(out, history, &axis);
+    downtime::rows(out, history, &axis);
     for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
         background(out, history, &axis);
@@ -323,7 +323,7 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
 fn legend(out: &mut String, history: &History, axis: &Axis) {
     out.push_str("<p class=\"legend\">");
     out.extend(include_str!("legend.html").lines());
-    out.push_str(harm::legend(history));
+    out.push_str(downtime::legend(history));
     if axis.short().next().is_some() {
         out.push_str("<span><i class=\"quiet\"></i>idle period (shortened)</span>");
     }
@@ -343,7 +343,14 @@ fn background(out: &mut String, history: &History, axis: &Axis) {
     }
 }
 
-fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
+fn bar(
+    out: &mut String,
+    name: &str,
+    step: &StepSummary,
+    period: &StepPeriod,
+    history: &History,
+    axis: &Axis,
+) {
     let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
         Activity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),
@@ -482,7 +489,7 @@ fn commands(out: &mut String, saved: &RunRecord, history: &History) {
 /// Lists the decisions of users.
 fn decisions(out: &mut String, history: &History) {
     let mut rows = Vec::new();
-    for Decision { at, what, about, by, why } in &history.summary.decisions {
+    for RecordedDecision { at, what, about, by, why } in &history.summary.decisions {
         if *what != "paused" {
             rows.push(vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]);
         }

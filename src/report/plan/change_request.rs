@@ -7,10 +7,10 @@ use indexmap::{IndexMap, IndexSet};
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::order_line;
 use operations::plan::forecast::Forecast;
-use operations::plan::reasons::{Reason, Topic};
+use operations::plan::reasons::{Topic, VerdictReason};
 use operations::plan::review::PlanReview;
+use operations::plan::rollback_options::RUN;
 use operations::plan::verdict::NoteKind;
-use operations::plan::way_back::RUN;
 use operations::plan::windows::seconds;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::count;
@@ -20,8 +20,8 @@ use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
 use super::{PlanView, accepted, node_kinds, procedure, safeguards};
 
-/// How many applications the request has before its appendix. Those that stop are never in the appendix.
-const APPLICATIONS_SHOWN: usize = 15;
+/// How many workloads the request has before its appendix. Those that stop are never in the appendix.
+const WORKLOADS_SHOWN: usize = 15;
 
 /// Stands in the place of something that only the user knows.
 const BLANK: &str = "(fill in)";
@@ -64,7 +64,7 @@ impl PlanView<'_> {
             self.procedure(&mut page);
             self.when_to_stop(&mut page, people);
             self.backup(&mut page);
-            self.ways_back(&mut page);
+            self.rollback_options(&mut page);
             self.verification(&mut page);
         } else {
             page.paragraph(&sentence(super::nothing(self.review)));
@@ -131,7 +131,7 @@ impl PlanView<'_> {
         Some(format!("Kubernetes {} stops receiving security fixes after {day}.", now.minor()))
     }
 
-    /// Adds the blockers, the warnings and the accepted findings. Long lists of applications continue in the appendix.
+    /// Adds the blockers, the warnings and the accepted findings. Long lists of workloads continue in the appendix.
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
         let plan = &self.review.plan;
         let warnings = &self.verdict.warnings;
@@ -192,13 +192,13 @@ impl PlanView<'_> {
         page.code(&options.with_exact_version().command("rehearse", self.global));
     }
 
-    /// Adds the table of the applications that lose pods, and the other interruptions.
+    /// Adds the table of the workloads that lose pods, and the other interruptions.
     fn impact(&self, page: &mut Page, appendix: &mut Page) {
         let drains = &self.review.forecast.drains;
-        let all = &drains.applications;
+        let all = &drains.workloads;
         // The worst ones come first. Each one that can stop is on the page, however many there are.
         let stopping = all.iter().rposition(|app| app.at_worst == 0).map_or(0, |last| last + 1);
-        let (first, more) = all.split_at(stopping.max(APPLICATIONS_SHOWN).min(all.len()));
+        let (first, more) = all.split_at(stopping.max(WORKLOADS_SHOWN).min(all.len()));
 
         let mut notes = Vec::new();
         page.heading("Impact");
@@ -343,7 +343,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the way back from each phase of the run, and from the loss of a control plane node.
-    fn ways_back(&self, page: &mut Page) {
+    fn rollback_options(&self, page: &mut Page) {
         page.heading("Rollback");
         let phases = self.afterwards().phases();
         for phase in &phases {
@@ -425,8 +425,8 @@ fn procedure_item(item: &procedure::Item) -> String {
 }
 
 /// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.
-fn open_point(warning: &Reason, appendix: &mut Page) -> String {
-    let mut point = prose(&Reason { entries: Vec::new(), ..warning.clone() }.line());
+fn open_point(warning: &VerdictReason, appendix: &mut Page) -> String {
+    let mut point = prose(&VerdictReason { entries: Vec::new(), ..warning.clone() }.line());
     for line in warning.entry_lines(usize::MAX) {
         point += &format!("\n  - {}", prose(&line));
     }

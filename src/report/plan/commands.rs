@@ -2,7 +2,7 @@
 //! the real verbs.
 
 use engine::plan::Step;
-use engine::sent::{Port, Sent};
+use engine::sent_commands::{Port, Sent};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::review::PlanReview;
 use operations::wording::with_node_as;
@@ -79,7 +79,7 @@ pub(super) fn pattern(sent: &Sent) -> String {
                 _ => {}
             }
         }
-        // Only the namespace of an application differs.
+        // Only the namespace of a workload differs.
         if let [.., namespace, "pods", _, "eviction"] = &mut parts[..] {
             *namespace = "<namespace>";
         }

@@ -1,6 +1,6 @@
 //! What the users of a cluster may notice during a run.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -11,19 +11,19 @@ use operations::one_line;
 use operations::plan::estimate::{about, rounded};
 use operations::plan::forecast::Forecast;
 use operations::plan::forecast::nodes_without_pods;
-use operations::plan::reasons::{Reason, Topic};
+use operations::plan::reasons::{Topic, VerdictReason};
 use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of};
-use stdlib::drain_forecast::{Decision, Impact, LossKind, Provider, Replacement};
+use stdlib::drain_forecast::{Impact, LossDecision, LossKind, ProviderDefaults, ReplacedNodes};
 
 use crate::report::table::table;
 
 /// The headings for [`row`].
 pub(super) const COLUMNS: [&str; 4] = ["workload", "min ready pods", "total time", "first at"];
 
-/// Describes the impact on an application.
+/// Describes the impact on a workload.
 pub(super) fn row(impact: &Impact) -> [String; 4] {
-    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest, until_back, balancer } =
+    let Impact { workload, before, at_worst, at_best, node, at, ms, stays, lowest, until_back, balancer } =
         impact;
     let ready = match (at_worst, at_best) {
         (0, 0) => format!("0 of {before}: down"),
@@ -35,24 +35,24 @@ pub(super) fn row(impact: &Impact) -> [String; 4] {
         (false, true) => format!("{}, until its node is back", about(*ms)),
         (false, false) => about(*ms),
     };
-    let name = one_line(application) + if *balancer { " (load balancer)" } else { "" };
+    let name = one_line(workload) + if *balancer { " (load balancer)" } else { "" };
     [name, ready, time, format!("{}, after {}", one_line(node), rounded(*at))]
 }
 
-/// Returns the table of some applications, with its headings.
+/// Returns the table of some workloads, with its headings.
 pub(super) fn rows(all: &[Impact]) -> Vec<[String; 4]> {
     [COLUMNS.map(String::from)].into_iter().chain(all.iter().map(row)).collect()
 }
 
 /// Describes the losses of data that the user has chosen. The others are warnings.
 pub(super) fn chosen_losses(review: &PlanReview) -> Vec<String> {
-    let mut losses = review.forecast.drains.losses.with(Decision::Allowed);
+    let mut losses = review.forecast.drains.losses.with(LossDecision::Allowed);
     losses.retain(|loss| loss.is_chosen_in(&review.plan));
-    losses.iter().map(|loss| format!("data loss in {}: {}", loss.application, loss.details())).collect()
+    losses.iter().map(|loss| format!("data loss in {}: {}", loss.workload, loss.details())).collect()
 }
 
-/// Returns a table of the applications that suffer most.
-pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
+/// Returns a table of the workloads that suffer most.
+pub(crate) fn workload_lines(all: &[Impact], most: usize) -> Vec<String> {
     if all.is_empty() {
         return Vec::new();
     }
@@ -71,19 +71,19 @@ pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
 /// One sentence about the impact of a run, for the summary.
 pub(super) struct Headline {
     pub(super) text: String,
-    /// The applications that it is about, the most affected one first.
+    /// The workloads that it is about, the most affected one first.
     pub(super) names: Vec<String>,
     /// Whether something stops or is lost.
-    pub(super) is_harm: bool,
+    pub(super) is_disruptive: bool,
 }
 
 impl Headline {
-    fn harm(text: String, names: Vec<String>) -> Headline {
-        Headline { text, names, is_harm: true }
+    fn disruption(text: String, names: Vec<String>) -> Headline {
+        Headline { text, names, is_disruptive: true }
     }
 
     fn remark(text: String) -> Headline {
-        Headline { text, names: Vec::new(), is_harm: false }
+        Headline { text, names: Vec::new(), is_disruptive: false }
     }
 }
 
@@ -91,19 +91,25 @@ impl Headline {
 pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
     let PlanReview { plan, session, forecast: Forecast { drains, .. }, .. } = review;
     let mut all = Vec::new();
-    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
-        all.push(Headline::harm("all writes to etcd since the snapshot will be lost".into(), Vec::new()));
+    if plan.steps.iter().any(|step| step.changes() && step.kind == VerbKind::Restore) {
+        all.push(Headline::disruption(
+            "all writes to etcd since the snapshot will be lost".into(),
+            Vec::new(),
+        ));
     }
 
-    // Without a forecast of the drains, kup cannot name applications, and only describes the interruptions.
+    // Without a forecast of the drains, kup cannot name workloads, and only describes the interruptions.
     if drains.cluster.is_none() {
         all.extend(interruptions(review).into_iter().map(Headline::remark));
     } else {
-        all.extend(of_applications(&drains.applications));
+        all.extend(of_workloads(&drains.workloads));
         all.extend(of_emptydirs(review));
         all.extend(of_bare_pods(review));
         if stops_the_api(review) {
-            all.push(Headline::harm("the API will be down while the API server restarts".into(), Vec::new()));
+            all.push(Headline::disruption(
+                "the API will be down while the API server restarts".into(),
+                Vec::new(),
+            ));
         }
         if !drains.surged.is_empty() {
             let text = format!("{} will briefly run a second pod", count(drains.surged.len(), "workload"));
@@ -114,7 +120,7 @@ pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
         all.extend(others.map(Headline::remark));
     }
 
-    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Command) {
+    if plan.steps.iter().any(|step| step.changes() && step.kind == VerbKind::Command) {
         all.push(Headline::remark("the impact of your own commands is unknown".into()));
     }
     if all.is_empty() {
@@ -123,14 +129,14 @@ pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
     all
 }
 
-/// Says what protects the applications while a provider replaces the nodes.
-fn of_provider(replacement: &Replacement) -> Vec<String> {
+/// Says what protects the workloads while a provider replaces the nodes.
+fn of_provider(replacement: &ReplacedNodes) -> Vec<String> {
     let name = replacement.provider.map_or("the provider", |provider| provider.name);
     let nodes = count(replacement.nodes().count(), "node");
     let mut lines =
         vec![format!("{name} replaces {nodes}; within a node group, only PDBs protect workloads")];
 
-    if let Some(Provider { patience, deletes_pods, .. }) = replacement.provider {
+    if let Some(ProviderDefaults { patience, deletes_pods, .. }) = replacement.provider {
         let result = if deletes_pods { "deletes its pods" } else { "gives up and the run pauses" };
         lines.push(format!("if a PDB blocks a drain for {}, {name} {result}", rounded(patience)));
     }
@@ -142,9 +148,9 @@ fn of_provider(replacement: &Replacement) -> Vec<String> {
     lines
 }
 
-/// Sums up the applications that stop, and counts the others.
-fn of_applications(all: &[Impact]) -> Vec<Headline> {
-    // Each application is in the first group that fits: it lacks pods even after the run (`lasting`), has no ready pod for a
+/// Sums up the workloads that stop, and counts the others.
+fn of_workloads(all: &[Impact]) -> Vec<Headline> {
+    // Each workload is in the first group that fits: it lacks pods even after the run (`lasting`), has no ready pod for a
     // while (`stopped`), has none only with bad luck (`unlucky`), or always keeps some (`weakened`).
     let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|app| app.stays);
     let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
@@ -155,7 +161,7 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
     let mut lines = Vec::new();
     if !lasting.is_empty() {
         let text = format!("{} will stay degraded after the run", count(lasting.len(), "workload"));
-        lines.push(Headline::harm(text, names_of(&lasting)));
+        lines.push(Headline::disruption(text, names_of(&lasting)));
     }
     if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
         let text = format!(
@@ -163,11 +169,11 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
             count(stopped.len(), "workload"),
             rounded(longest.max(1))
         );
-        lines.push(Headline::harm(text, names_of(&stopped)));
+        lines.push(Headline::disruption(text, names_of(&stopped)));
     }
     if !unlucky.is_empty() {
         let text = format!("{} may go down in the worst case", count(unlucky.len(), "workload"));
-        lines.push(Headline::harm(text, names_of(&unlucky)));
+        lines.push(Headline::disruption(text, names_of(&unlucky)));
     }
 
     let is_harmless = lines.is_empty();
@@ -184,13 +190,13 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
 }
 
 fn names_of(apps: &[&Impact]) -> Vec<String> {
-    apps.iter().map(|app| app.application.clone()).collect()
+    apps.iter().map(|app| app.workload.clone()).collect()
 }
 
 /// Sums up the emptyDirs that the drains delete.
 fn of_emptydirs(review: &PlanReview) -> Option<Headline> {
     let losses = &review.forecast.drains.losses;
-    let mut deleted = [losses.with(Decision::Allowed), losses.with(Decision::Accepted)].concat();
+    let mut deleted = [losses.with(LossDecision::Allowed), losses.with(LossDecision::Accepted)].concat();
     deleted.retain(|loss| loss.kind == LossKind::EmptyDirs);
     if deleted.is_empty() {
         return None;
@@ -198,22 +204,22 @@ fn of_emptydirs(review: &PlanReview) -> Option<Headline> {
 
     deleted.sort_by_key(|loss| !loss.stands_out());
     let text = format!("{} will lose emptyDir data", count(deleted.len(), "workload"));
-    Some(Headline::harm(text, deleted.iter().map(|loss| loss.application.clone()).collect()))
+    Some(Headline::disruption(text, deleted.iter().map(|loss| loss.workload.clone()).collect()))
 }
 
 /// Sums up the pods without a controller whose loss the user has chosen. The others are warnings.
 fn of_bare_pods(review: &PlanReview) -> Option<Headline> {
-    let mut deleted = review.forecast.drains.losses.with(Decision::Allowed);
+    let mut deleted = review.forecast.drains.losses.with(LossDecision::Allowed);
     deleted.retain(|loss| loss.kind == LossKind::BarePod && loss.is_chosen_in(&review.plan));
-    let names: Vec<String> = deleted.iter().map(|loss| loss.application.clone()).collect();
+    let names: Vec<String> = deleted.iter().map(|loss| loss.workload.clone()).collect();
     (!names.is_empty())
-        .then(|| Headline::harm("pods without a controller will not be recreated".to_string(), names))
+        .then(|| Headline::disruption("pods without a controller will not be recreated".to_string(), names))
 }
 
-/// Returns the open point for applications that stop because they have only one pod.
-pub(super) fn single_replicas(review: &PlanReview) -> Option<Reason> {
-    let single = review.forecast.drains.applications.iter().filter(|app| app.before == 1);
-    let names: Vec<String> = single.map(|app| app.application.clone()).collect();
+/// Returns the open point for workloads that stop because they have only one pod.
+pub(super) fn single_replicas(review: &PlanReview) -> Option<VerdictReason> {
+    let single = review.forecast.drains.workloads.iter().filter(|app| app.before == 1);
+    let names: Vec<String> = single.map(|app| app.workload.clone()).collect();
     if names.is_empty() {
         return None;
     }
@@ -225,7 +231,7 @@ pub(super) fn single_replicas(review: &PlanReview) -> Option<Reason> {
         fix += ". For a Deployment, `--set surge=true` starts the new pod first";
     }
     Some(
-        Reason::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
+        VerdictReason::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
             .with_fix(fix),
     )
 }

@@ -30,8 +30,8 @@ use operations::plan::hash::SHOWN_DIGITS;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::plan::reviewed::Reviewed;
-use operations::plan::verdict::Verdict;
-use operations::plan::way_back::Afterwards;
+use operations::plan::rollback_options::Afterwards;
+use operations::plan::verdict::PlanVerdict;
 use operations::printable;
 use operations::wording::{count, first_of};
 
@@ -53,7 +53,7 @@ pub(crate) struct PlanView<'a> {
     pub(crate) args: &'a RunOptions,
     pub(crate) request: &'a RunRequest,
     pub(crate) review: &'a PlanReview,
-    pub(crate) verdict: &'a Verdict,
+    pub(crate) verdict: &'a PlanVerdict,
     pub(crate) layout: Layout,
     /// Whether the text is for a pipe.
     pub(crate) is_plain: bool,

@@ -1,6 +1,6 @@
 //! The kinds of nodes in a plan, such as GPU workers: their names, their versions, their updates and their order.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
 use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, Work, at_a_time};
@@ -92,7 +92,7 @@ pub(super) fn kind_of(node: &Node) -> &'static str {
 
 /// Returns a step without its named arguments and its node.
 pub(super) fn text_of(step: &Step, node: &str) -> String {
-    if step.kind == Kind::Wait && !step.later.is_empty() {
+    if step.kind == VerbKind::Wait && !step.later.is_empty() {
         return step.action.clone();
     }
     let text = with_node_as(&step_label(step), node, "<node>");
@@ -183,7 +183,7 @@ impl NodeSet<'_> {
             format!("{} ({})", at_a_time(&each.batches), limits.join("; "))
         };
 
-        // A pace in digits is more than one node. It is only a limit, because nodes with the same application wait for each other.
+        // A pace in digits is more than one node. It is only a limit, because nodes with the same workload wait for each other.
         let is_parallel = pace.starts_with(|first: char| first.is_ascii_digit());
         if is_parallel { format!("at most {pace}") } else { pace }
     }

@@ -1,6 +1,6 @@
 //! The rating of the risk in a change request. `kup doc production` has the rules.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use operations::plan::forecast::Forecast;
 use operations::plan::review::PlanReview;
 use operations::wording::first_of;
@@ -31,7 +31,7 @@ impl PlanView<'_> {
             risks.push("kup refuses to start the run".to_string());
         }
 
-        if self.has_change(Kind::Restore) {
+        if self.has_change(VerbKind::Restore) {
             risks.push("data loss: all writes to etcd since the snapshot".to_string());
         }
         risks.extend(naming("data loss in", &self.endangered(DangerKind::DataLoss, true)));
@@ -43,7 +43,7 @@ impl PlanView<'_> {
         }
 
         risks.extend(naming("all replicas may go down in", &self.stopping(|app| app.before > 1)));
-        if drains.cluster.is_none() && self.has_change(Kind::Drain) {
+        if drains.cluster.is_none() && self.has_change(VerbKind::Drain) {
             risks.push("kup has no forecast for the workloads".to_string());
         }
         risks
@@ -53,7 +53,7 @@ impl PlanView<'_> {
     fn medium_risks(&self) -> Vec<String> {
         let PlanReview { plan, forecast: Forecast { drains, .. }, .. } = self.review;
         let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
-        let accepted: Vec<String> = accepted.map(|danger| danger.application.clone()).collect();
+        let accepted: Vec<String> = accepted.map(|danger| danger.workload.clone()).collect();
 
         let mut risks = Vec::new();
         risks.extend(naming("accepted data loss in", &accepted));
@@ -64,8 +64,8 @@ impl PlanView<'_> {
         let facts = [
             (stops_the_api(self.review), "the API will be down while the API server restarts"),
             (self.verdict.overrun.is_some(), "the work does not fit in the maintenance window"),
-            (!plan.ends_of_way_back().is_empty(), "`kup rollback` cannot undo all steps"),
-            (self.has_change(Kind::Command), "the impact of your own commands is unknown"),
+            (!plan.points_of_no_return().is_empty(), "`kup rollback` cannot undo all steps"),
+            (self.has_change(VerbKind::Command), "the impact of your own commands is unknown"),
             (!plan.accepted.is_empty(), "a finding was accepted"),
             (!self.verdict.warnings.is_empty(), "there are open issues"),
         ];
@@ -77,25 +77,25 @@ impl PlanView<'_> {
         risks
     }
 
-    fn has_change(&self, kind: Kind) -> bool {
+    fn has_change(&self, kind: VerbKind) -> bool {
         self.review.plan.steps.iter().any(|step| step.changes() && step.kind == kind)
     }
 
-    /// Returns the applications with such a danger, unless the user has accepted it.
+    /// Returns the workloads with such a danger, unless the user has accepted it.
     fn endangered(&self, kind: DangerKind, is_certain: bool) -> Vec<String> {
         let mut names = Vec::new();
         for danger in &self.review.forecast.drains.dangers {
             if danger.kind == kind && danger.certain == is_certain && !danger.accepted {
-                names.push(danger.application.clone());
+                names.push(danger.workload.clone());
             }
         }
         names
     }
 
-    /// Returns those of some applications that can be without a ready pod.
+    /// Returns those of some workloads that can be without a ready pod.
     fn stopping(&self, is_meant: fn(&Impact) -> bool) -> Vec<String> {
-        let apps = self.review.forecast.drains.applications.iter();
-        apps.filter(|app| app.at_worst == 0 && is_meant(app)).map(|app| app.application.clone()).collect()
+        let apps = self.review.forecast.drains.workloads.iter();
+        apps.filter(|app| app.at_worst == 0 && is_meant(app)).map(|app| app.workload.clone()).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::value::duration;
 use engine::plan::{Gate, Plan, ScopeId, Step, Work, names};
 use indexmap::IndexSet;
@@ -22,7 +22,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
         all.push(text + ".");
     }
 
-    let Some(settings) = &plan.applications else { return all };
+    let Some(settings) = &plan.workloads else { return all };
     let has_drains = !timeouts.is_empty();
     if has_drains && settings.only_warns {
         all.push("kup does not pause for degraded workloads, because `health` is `warn`.".to_string());
@@ -39,7 +39,8 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
     }
 
     // A budget is the total time for which the addresses, or the API, may fail.
-    let budgets = [(settings.harm, settings.urls.join(" or ")), (settings.api_harm, "the API".into())];
+    let budgets =
+        [(settings.max_downtime, settings.urls.join(" or ")), (settings.max_api_downtime, "the API".into())];
     for (budget, subject) in budgets {
         if let Some(budget) = budget {
             all.push(format!("kup pauses if {subject} is down for {} in total.", duration(budget)));
@@ -61,7 +62,7 @@ fn after_a_failure(plan: &Plan) -> String {
              canary or a control plane node fails.",
             count(most as usize, "failed worker")
         ),
-        OnFailure::Rollback if !plan.ends_of_way_back().is_empty() => {
+        OnFailure::Rollback if !plan.points_of_no_return().is_empty() => {
             "If a step still fails after its retries, kup rolls the run back. Past the point of no return, it \
              rolls back only the failed workers whose changes can all be undone, and pauses."
                 .to_string()
@@ -77,7 +78,9 @@ fn after_a_failure(plan: &Plan) -> String {
 /// Returns a sentence for each thing that the run verifies.
 pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let mut all = Vec::new();
-    if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
+    if let Some(test) =
+        plan.steps.iter().find(|step| step.kind == VerbKind::NodeTest && step.work.is_wanted())
+    {
         let text = if test.is_turned_off() {
             "Node tests are disabled, because `turn_off` includes `node_test`."
         } else {
@@ -86,11 +89,11 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
         };
         all.push(text.to_string());
     }
-    if let Some(settings) = &plan.applications {
+    if let Some(settings) = &plan.workloads {
         let waits_for_recovery = plan
             .steps
             .iter()
-            .any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
+            .any(|step| is_check(step) && step.kind == VerbKind::Recovery && step.node.is_some());
         if waits_for_recovery && !settings.only_warns {
             let text = "After each node, kup waits until its workloads have as many ready pods as before.";
             all.push(text.to_string());
@@ -105,7 +108,10 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let after_changes = plan.steps.iter().rposition(Step::changes).map_or(0, |last| last + 1);
     let mut last_checks = IndexSet::new();
     for step in &plan.steps[after_changes..] {
-        if is_check(step) && !matches!(step.kind, Kind::Recovery | Kind::NodeTest) && step.later.is_empty() {
+        if is_check(step)
+            && !matches!(step.kind, VerbKind::Recovery | VerbKind::NodeTest)
+            && step.later.is_empty()
+        {
             last_checks.insert(format!("`{}`", step.action));
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use engine::plan::StepId;
-use engine::sent::{Port, Sent, SentResult};
+use engine::sent_commands::{Port, Sent, SentResult};
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::review::{PlanReview, StepCommands};

@@ -1,5 +1,5 @@
 //! The one layout of a plan: its stages, its checks, its impact, its duration and its way back. The details have all of it. The
-//! summary has every warning and note too, but shortens the lists of nodes and applications.
+//! summary has every warning and note too, but shortens the lists of nodes and workloads.
 
 use dsl::value::Value;
 use engine::inventory::Inventory;
@@ -7,7 +7,7 @@ use engine::plan;
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::checks::drains::order_line;
-use operations::plan::way_back::{RUN, end_of_rollback};
+use operations::plan::rollback_options::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::setting_name;
@@ -44,7 +44,7 @@ impl PlanView<'_> {
                 self.impact_section(depth),
                 self.extras(depth),
                 self.duration(depth),
-                self.way_back(depth),
+                self.rollback_section(depth),
             ]);
         }
         if depth == Depth::Details {
@@ -149,10 +149,10 @@ impl PlanView<'_> {
     fn impact_section(&self, depth: Depth) -> Section {
         let mut section = Section::new("Impact", "");
         let mut said = IndexSet::new();
-        for Headline { text, names, is_harm } in impact::headlines(self.review) {
+        for Headline { text, names, is_disruptive } in impact::headlines(self.review) {
             let is_first = section.lines.is_empty();
             let mut line =
-                if is_harm { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
+                if is_disruptive { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
             if !names.is_empty() {
                 // The worst impact gets a second row for its names.
                 line = self.named(
@@ -171,8 +171,8 @@ impl PlanView<'_> {
         }
 
         let drains = &self.review.forecast.drains;
-        if !drains.applications.is_empty() {
-            section.lines.push(Line::Table(impact::rows(&drains.applications)));
+        if !drains.workloads.is_empty() {
+            section.lines.push(Line::Table(impact::rows(&drains.workloads)));
         }
         let mut more = impact::chosen_losses(self.review);
         more.extend(impact::interruptions(self.review));
@@ -230,7 +230,7 @@ impl PlanView<'_> {
         section
     }
 
-    fn way_back(&self, depth: Depth) -> Section {
+    fn rollback_section(&self, depth: Depth) -> Section {
         let phases = self.afterwards().phases();
         let Some((first, later)) = phases.split_first() else { return Section::default() };
 

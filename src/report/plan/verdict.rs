@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::laws;
-use operations::plan::verdict::{Reason, Topic, Verdict};
+use operations::plan::verdict::{PlanVerdict, Topic, VerdictReason};
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
 
@@ -11,10 +11,10 @@ use crate::style::{GREEN, RED, RESET, YELLOW};
 const NAMED: usize = 3;
 
 /// Returns the verdict with the checks that are responsible for it, on one line.
-pub(crate) fn verdict_line(verdict: &Verdict) -> String {
+pub(crate) fn verdict_line(verdict: &PlanVerdict) -> String {
     let color = color(verdict);
     let fails_now = verdict.warnings_about(Topic::FailsNow);
-    let reasons: Vec<&Reason> = if verdict.is_blocked() {
+    let reasons: Vec<&VerdictReason> = if verdict.is_blocked() {
         verdict.blockers.iter().collect()
     } else if verdict.overrun.is_some() {
         verdict.warnings_about(Topic::Overrun)
@@ -31,7 +31,7 @@ pub(crate) fn verdict_line(verdict: &Verdict) -> String {
 }
 
 /// Returns the color of a verdict.
-pub(super) fn color(verdict: &Verdict) -> &'static str {
+pub(super) fn color(verdict: &PlanVerdict) -> &'static str {
     if verdict.is_blocked() || verdict.overrun.is_some() {
         RED
     } else if verdict.warnings.is_empty() {
@@ -45,15 +45,18 @@ pub(super) fn color(verdict: &Verdict) -> &'static str {
 mod tests {
     use super::*;
 
-    fn of(names: &[&str]) -> Vec<Reason> {
-        names.iter().map(|name| Reason { about: name.to_string(), ..Reason::default() }).collect()
+    fn of(names: &[&str]) -> Vec<VerdictReason> {
+        names
+            .iter()
+            .map(|name| VerdictReason { about: name.to_string(), ..VerdictReason::default() })
+            .collect()
     }
 
     #[test]
     fn a_verdict_is_one_of_three_and_names_the_checks() {
         let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
             let mut verdict =
-                Verdict { blockers: of(blockers), warnings: of(warnings), ..Verdict::default() };
+                PlanVerdict { blockers: of(blockers), warnings: of(warnings), ..PlanVerdict::default() };
             for warning in &mut verdict.warnings[..fails_now] {
                 warning.topic = Topic::FailsNow;
             }

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 const SCRIPT: &str = include_str!("live.js");
 
 /// A page with the tag of its content.
-pub(crate) struct Page {
+pub(crate) struct TaggedPage {
     /// The text in quotes that changes with the content.
     pub(crate) tag: String,
     /// The content.
@@ -21,7 +21,7 @@ pub(crate) struct Page {
 }
 
 /// Returns the newest page, or `None` if this tag is still the newest. An error is a text for the reader.
-pub(crate) type Newest = dyn Fn(&str) -> Result<Option<Page>, String> + Send + Sync;
+pub(crate) type Newest = dyn Fn(&str) -> Result<Option<TaggedPage>, String> + Send + Sync;
 
 /// Serves the page at `/KEY/` until the process ends.
 pub(crate) async fn serve(listener: TcpListener, key: String, newest: Arc<Newest>) {
@@ -56,7 +56,7 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
 /// Answers with the newest page, unless the browser has it already.
 fn page(newest: &Newest, known_tag: &str) -> Response {
     match newest(known_tag) {
-        Ok(Some(Page { tag, html })) => {
+        Ok(Some(TaggedPage { tag, html })) => {
             let headers = [
                 (header::CONTENT_TYPE, "text/html; charset=utf-8"),
                 (header::ETAG, tag.as_str()),
@@ -86,7 +86,7 @@ mod tests {
         let newest = |seen: &str| match seen {
             "\"2\"" => Ok(None),
             "\"broken\"" => Err("the journal is damaged".to_string()),
-            _ => Ok(Some(Page { tag: "\"2\"".to_string(), html: "<p>".to_string() })),
+            _ => Ok(Some(TaggedPage { tag: "\"2\"".to_string(), html: "<p>".to_string() })),
         };
         let mut request = Request::new(Body::empty());
         *request.method_mut() = method.parse().unwrap();

@@ -17,9 +17,9 @@ use operations::record::summary::{RunSummary, StepSummary};
 use operations::wording::{count, step_label, took, without_node};
 
 use crate::layout::{Layout, width_of};
-use crate::report::parts::{Form, Part, Parts, is_done};
+use crate::report::row_steps::{Form, Parts, RowSteps, is_done};
 use crate::report::rows::{Mark, Rows};
-use crate::report::{harm_now, name_of_gate, root_cause};
+use crate::report::{downtime_now, name_of_gate, root_cause};
 use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// A step that has waited for longer than this has the color of a warning.
@@ -194,7 +194,7 @@ impl Progress {
         let state = self.scheduler.state();
         if let Some(report) = &state.soaks.last
             && state.mode == Mode::Going
-            && report.phase == engine::soak::Phase::Waiting
+            && report.phase == engine::soak::SoakPhase::Waiting
             && !report.message.is_empty()
         {
             return Some(Row::new(None, "soak".to_string(), one_line(&report.message), None));
@@ -217,7 +217,7 @@ impl Progress {
     }
 
     /// Returns the rows for the active steps of a part. Nodes that do the same share a row.
-    fn rows_of(&self, part: &Part, now: u64) -> Vec<Row> {
+    fn rows_of(&self, part: &RowSteps, now: u64) -> Vec<Row> {
         let mut rows: Vec<Row> = Vec::new();
         for id in &part.steps {
             let Some(row) = self.row_of(part, *id, now) else { continue };
@@ -252,7 +252,7 @@ impl Progress {
     }
 
     /// Returns the row of a step, if it is active.
-    fn row_of(&self, part: &Part, id: StepId, now: u64) -> Option<Row> {
+    fn row_of(&self, part: &RowSteps, id: StepId, now: u64) -> Option<Row> {
         let plan = self.scheduler.plan();
 
         // Without a mark, the row has the spinner.
@@ -326,7 +326,7 @@ impl Progress {
         if let Some(end) = end {
             texts.push(format!("{} left", about(end.saturating_sub(now))));
         }
-        texts.extend(harm_now(&self.summary.harm));
+        texts.extend(downtime_now(&self.summary.downtime));
         let text = texts.join(", ");
 
         // The bar gets the columns that the text leaves, up to a third of the row.

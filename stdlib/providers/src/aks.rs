@@ -19,16 +19,16 @@ use stdlib::{api, args};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
-    warn_of_unknown_offer,
+    Managed, OperationState, PartVersions, ask, change, cluster_version, items, target, text, too_old,
+    version, warn_of_unknown_offer,
 };
-use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
 use crate::same_cluster::{self, ProviderCluster};
-use crate::{other_nodes, owner};
+use crate::{other_nodes, owning_tool};
 
 /// `aks upgrade control plane` and `aks upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum AksPart {
     /// The control plane.
     ControlPlane,
     /// The node pool that the step names.
@@ -66,7 +66,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let options = format!("--resource-group {} --name {name}", args::text(cx, "group")?);
     if to != now {
         check_control_plane_alone(cx, &cluster, &options, (&now, &to), &mut findings).await;
-        owner::warn(&cluster["tags"], &mut findings);
+        owning_tool::warn(&cluster["tags"], &mut findings);
     }
     let provided = ProviderCluster {
         name: format!("AKS cluster {name}"),
@@ -78,10 +78,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     let address = same_cluster::compare(cx, &provided, &mut findings).await?;
 
-    other_nodes::warn::<Part>(cx, &mut findings);
+    other_nodes::warn::<AksPart>(cx, &mut findings);
     let pools: Vec<&str> = items(&cluster, "/agentPoolProfiles").map(|pool| text(pool, "/name")).collect();
-    check_leave::<Part>(cx, &pools, &mut findings)?;
-    check_versions(&cluster, (&now, &to), &left_out::<Part>(cx).await?, &mut findings);
+    check_leave::<AksPart>(cx, &pools, &mut findings)?;
+    check_versions(&cluster, (&now, &to), &excluded::<AksPart>(cx).await?, &mut findings);
     let summary = format!("AKS cluster {name} is {state} with {now}{address}");
     findings.conclude(summary, "see `az aks show` and `az aks get-upgrades`")
 }
@@ -171,12 +171,12 @@ fn check_versions(
         let state = text(pool, "/provisioningState");
         let version = version(text(pool, POOL_VERSION));
         if is_failed(state) && version.as_ref() == Some(to) && !left.contains(name) {
-            findings.warn(repeated(Part::WHAT, pool, to));
+            findings.warn(repeated(AksPart::WHAT, pool, to));
         } else if is_failed(state) {
-            add_broken::<Part>(name, &state_with_cause(pool), left.contains(name), findings);
+            add_broken::<AksPart>(name, &state_with_cause(pool), left.contains(name), findings);
         }
         if let Some(version) = version.filter(|version| version.minor + lag(version.minor()) < to.minor) {
-            findings.refuse_text(too_old(Part::WHAT, name, version, to));
+            findings.refuse_text(too_old(AksPart::WHAT, name, version, to));
         }
     }
 }
@@ -231,22 +231,22 @@ fn is_failed(state: &str) -> bool {
 }
 
 /// Converts the state of a cluster or a pool. An upgrade that has neither succeeded nor failed is still running.
-fn judge(what: &str, shown: &Json, group: &str) -> Operation {
+fn judge(what: &str, shown: &Json, group: &str) -> OperationState {
     let reason = format!("{what} is {}", state_with_cause(shown));
     match text(shown, "/provisioningState") {
-        "Succeeded" => Operation::Done,
-        state if is_failed(state) => Operation::Failed(Failure::last(reason).with_hint(format!(
+        "Succeeded" => OperationState::Done,
+        state if is_failed(state) => OperationState::Failed(Failure::last(reason).with_hint(format!(
             "see `az monitor activity-log list --resource-group {group} --status Failed`; fix the cause, then run `kup resume` to retry the upgrade"
         ))),
-        _ => Operation::Runs(reason),
+        _ => OperationState::Runs(reason),
     }
 }
 
-impl Part {
+impl AksPart {
     /// Describes an operation in the cluster during which AKS refuses an upgrade of this part.
     fn other_operation(self, cx: &Context, cluster: &Json) -> Option<String> {
         let is_affected =
-            |pool: &&Json| self == Part::ControlPlane || args::is(cx, "pool", text(pool, "/name"));
+            |pool: &&Json| self == AksPart::ControlPlane || args::is(cx, "pool", text(pool, "/name"));
         let pools = items(cluster, "/agentPoolProfiles").filter(is_affected).map(|pool| ("node pool", pool));
         [("cluster", cluster)].into_iter().chain(pools).find_map(|(what, shown)| {
             let state = text(shown, "/provisioningState");
@@ -258,8 +258,8 @@ impl Part {
     /// Returns what AKS shows of this part.
     async fn show(self, cx: &Context) -> Result<Json> {
         match self {
-            Part::ControlPlane => show(cx).await,
-            Part::NodePool => {
+            AksPart::ControlPlane => show(cx).await,
+            AksPart::NodePool => {
                 const LINE: &str = "az aks nodepool show --resource-group {group} --cluster-name {cluster} --name {pool} --output json";
                 ask(cx, LINE, &[]).await
             }
@@ -268,11 +268,11 @@ impl Part {
 }
 
 #[async_trait]
-impl Managed for Part {
+impl Managed for AksPart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let field = match self {
-            Part::ControlPlane => "/currentKubernetesVersion",
-            Part::NodePool => POOL_VERSION,
+            AksPart::ControlPlane => "/currentKubernetesVersion",
+            AksPart::NodePool => POOL_VERSION,
         };
         Ok(seen(&self.show(cx).await?, field, target(cx)?.1))
     }
@@ -282,16 +282,16 @@ impl Managed for Part {
         if text(&shown, "/provisioningState") == "Upgrading" {
             return Ok(Some(BY_STATE.to_string()));
         }
-        let cluster = if *self == Part::ControlPlane { shown } else { show(cx).await? };
+        let cluster = if *self == AksPart::ControlPlane { shown } else { show(cx).await? };
         Ok(self.other_operation(cx, &cluster).map(|_| OTHER.to_string()))
     }
 
     async fn begin(&self, cx: &Context) -> Result<String> {
         let line = match self {
-            Part::ControlPlane => {
+            AksPart::ControlPlane => {
                 "az aks upgrade --resource-group {group} --name {cluster} --kubernetes-version {} --control-plane-only --yes --no-wait --output json"
             }
-            Part::NodePool => {
+            AksPart::NodePool => {
                 "az aks nodepool upgrade --resource-group {group} --cluster-name {cluster} --name {pool} --kubernetes-version {} --yes --no-wait --output json"
             }
         };
@@ -299,19 +299,21 @@ impl Managed for Part {
         Ok(BY_STATE.to_string())
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         if id == OTHER {
-            return Ok(self.other_operation(cx, &show(cx).await?).map_or(Operation::Done, Operation::Runs));
+            return Ok(self
+                .other_operation(cx, &show(cx).await?)
+                .map_or(OperationState::Done, OperationState::Runs));
         }
         let what = match self {
-            Part::ControlPlane => "the cluster".to_string(),
-            Part::NodePool => format!("node pool {}", args::text(cx, "pool")?),
+            AksPart::ControlPlane => "the cluster".to_string(),
+            AksPart::NodePool => format!("node pool {}", args::text(cx, "pool")?),
         };
         Ok(judge(&what, &self.show(cx).await?, args::text(cx, "group")?))
     }
 
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str> {
-        args::text(cx, "pool").ok().filter(|_| *self == Part::NodePool)
+        args::text(cx, "pool").ok().filter(|_| *self == AksPart::NodePool)
     }
 }
 
@@ -324,7 +326,7 @@ fn seen(shown: &Json, field: &str, wanted: String) -> PartVersions {
 }
 
 #[async_trait]
-impl NodeGroups for Part {
+impl NodeGroups for AksPart {
     const WHAT: &'static str = "node pool";
     const ARGUMENT: &'static str = "pool";
     const LABEL: &'static str = "kubernetes.azure.com/agentpool";
@@ -356,7 +358,7 @@ impl NodeGroups for Part {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::managed::Upgrade;
+    use crate::managed::UpgradePart;
     use dsl::value::Value;
     use fixtures::fixture::{Fixture, perform};
     use serde_json::json;
@@ -384,7 +386,7 @@ mod tests {
             .says(BEGIN, "")
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.34.2", "Succeeded", "1.33.4"));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(AksPart::ControlPlane), &step(&fixture)).await, Ok(Value::None));
     }
 
     #[tokio::test]
@@ -393,7 +395,7 @@ mod tests {
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.33.4", "Failed", "1.33.4"));
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await.unwrap_err();
+        let failure = perform(&UpgradePart(AksPart::ControlPlane), &step(&fixture)).await.unwrap_err();
         assert_eq!(failure.message, "the cluster is Failed");
         assert!(!fixture.sent().contains("az aks upgrade"));
     }
@@ -413,7 +415,11 @@ mod tests {
                 .says(begin, "")
                 .says(show, &pool("Upgrading"))
                 .says(show, &pool("Succeeded"));
-            assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None), "{state}");
+            assert_eq!(
+                perform(&UpgradePart(AksPart::NodePool), &step(&fixture)).await,
+                Ok(Value::None),
+                "{state}"
+            );
             assert!(fixture.sent().contains(begin), "{state}: no second upgrade was sent");
         }
         // kup follows a running upgrade, although AKS already shows the target version.
@@ -421,7 +427,7 @@ mod tests {
             .says(show, &pool("Upgrading"))
             .says(show, &pool("Upgrading"))
             .says(show, &pool("Succeeded"));
-        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(AksPart::NodePool), &step(&fixture)).await, Ok(Value::None));
         assert!(!fixture.sent().contains(begin));
     }
 
@@ -440,7 +446,7 @@ mod tests {
     fn a_failure_has_the_cause_that_aks_reports() {
         let error = json!({ "code": "UpgradeFailed", "message": "Drain node aks-web-1 failed" });
         let shown = json!({ "provisioningState": "Failed", "status": { "provisioningError": error } });
-        let Operation::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
+        let OperationState::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
         assert_eq!(failure.message, "node pool web is Failed (UpgradeFailed: Drain node aks-web-1 failed)");
     }
 
@@ -466,12 +472,12 @@ mod tests {
             [&busy, &busy, &busy, &idle, &idle, &idle, &idle, &cluster("1.34.2", "Succeeded", "1.33.4")];
         let fixture =
             shown.iter().fold(Fixture::default().says(BEGIN, ""), |fixture, shown| fixture.says(SHOW, shown));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(AksPart::ControlPlane), &step(&fixture)).await, Ok(Value::None));
         assert_eq!(fixture.sent().lines().position(|line| line.ends_with(BEGIN)), Some(7));
         let cx = step(&Fixture::default());
         let busy: Json = serde_json::from_str(&busy).unwrap();
         assert_eq!(
-            Part::NodePool.other_operation(&cx, &busy).unwrap(),
+            AksPart::NodePool.other_operation(&cx, &busy).unwrap(),
             "node pool web is UpgradingNodeImageVersion"
         );
         assert!(seen(&busy["agentPoolProfiles"][0], POOL_VERSION, "1.33.4".into()).done().is_some());
@@ -524,7 +530,7 @@ mod tests {
         fixture.cluster.node("n1", "v1.33.4", true);
         let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["metadata"]["labels"] =
-            json!({ Part::LABEL: "web", "kubernetes.azure.com/upgrade-status": "Quarantined" });
+            json!({ AksPart::LABEL: "web", "kubernetes.azure.com/upgrade-status": "Quarantined" });
         fixture.cluster.put("/api/v1/nodes/n1", node);
         let meta = |name: &str| json!({ "name": name, "namespace": "shop", "labels": { "app": "db" } });
         let pod = json!({ "metadata": meta("db-0"), "spec": { "nodeName": "n1", "containers": [] } });
@@ -532,7 +538,7 @@ mod tests {
         let budget = json!({ "metadata": meta("db"), "spec": { "selector": { "matchLabels": { "app": "db" } } },
             "status": { "disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1 } });
         fixture.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
-        let failure = crate::node_groups::check(Part::NodePool, &step(&fixture)).await.unwrap_err();
+        let failure = crate::node_groups::check(AksPart::NodePool, &step(&fixture)).await.unwrap_err();
         assert!(failure.message.ends_with("PDB shop/db blocks the eviction of pod shop/db-0"), "{failure:?}");
         assert!(failure.hint.starts_with("another run will not upgrade it"), "{failure:?}");
     }

@@ -21,20 +21,20 @@ use stdlib::verb::{Result, first_of};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
-    warn_of_unknown_offer, way_back,
+    Managed, OperationState, PartVersions, ask, change, check_rollback_window, cluster_version, items,
+    rollback_window, text, too_old, warn_of_unknown_offer,
 };
-use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
-use crate::other_nodes::{self, Owner};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
+use crate::other_nodes::{self, NodeOwner};
 use crate::same_cluster::{self, ProviderCluster};
-use crate::{eks_addons, owner};
+use crate::{eks_addons, owning_tool};
 
 /// <https://docs.aws.amazon.com/eks/latest/userguide/eks-ami-deprecation-faqs.html>
 const LAST_WITH_AMAZON_LINUX_2: Minor = Minor { major: 1, minor: 32 };
 
 /// The part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum EksPart {
     /// The control plane.
     ControlPlane,
     /// The managed node group that the step names.
@@ -97,7 +97,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which EKS does not allow"));
     } else if to > now {
         check_offer(cx, &wanted, &mut findings).await;
-        owner::warn(&answer["cluster"]["tags"], &mut findings);
+        owning_tool::warn(&answer["cluster"]["tags"], &mut findings);
     }
     let can_reach = findings.against.is_empty() && findings.named.is_empty();
     for issue in items(&answer, "/cluster/health/issues") {
@@ -106,9 +106,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.warn(nameless(text).with_hint("fix this first, or the upgrade may fail"));
     }
 
-    check_way_back(cx, "EKS", &mut findings);
-    if !way_back(cx).is_zero() && to > now {
-        judge_way_back(cx, name, &answer, &mut findings);
+    check_rollback_window(cx, "EKS", &mut findings);
+    if !rollback_window(cx).is_zero() && to > now {
+        judge_rollback_window(cx, name, &answer, &mut findings);
     }
     let provided = ProviderCluster {
         name: format!("EKS cluster {name}"),
@@ -120,19 +120,19 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     let address = same_cluster::compare(cx, &provided, &mut findings).await?;
 
-    let left = left_out::<Part>(cx).await?;
+    let left = excluded::<EksPart>(cx).await?;
     let groups = groups(cx).await?;
     for (name, group) in &groups {
         judge_group(name, group, to, left.contains(name), &mut findings);
     }
-    other_nodes::warn::<Part>(cx, &mut findings);
+    other_nodes::warn::<EksPart>(cx, &mut findings);
 
     let addons = eks_addons::names(cx).await?;
     if can_reach {
         eks_addons::check(cx, &addons, &answer, &mut findings).await?;
     }
     let known: Vec<&str> = groups.iter().map(|(name, _)| name).chain(&addons).map(String::as_str).collect();
-    check_leave::<Part>(cx, &known, &mut findings)?;
+    check_leave::<EksPart>(cx, &known, &mut findings)?;
 
     let filter = format!("categories=UPGRADE_READINESS,kubernetesVersions={wanted}");
     for (is_error, text) in insights(cx, &filter).await? {
@@ -182,9 +182,9 @@ async fn insights(cx: &Context, filter: &str) -> Result<Vec<(bool, String)>> {
 }
 
 /// Warns about what can close the way back before its 7 days are over.
-fn judge_way_back(cx: &Context, name: &str, cluster: &Json, findings: &mut Findings) {
+fn judge_rollback_window(cx: &Context, name: &str, cluster: &Json, findings: &mut Findings) {
     // EKS takes the nodes of Auto Mode back itself.
-    let is_replaced = |node: &&Node| matches!(Owner::of(node), Owner::Karpenter | Owner::Fargate);
+    let is_replaced = |node: &&Node| matches!(NodeOwner::of(node), NodeOwner::Karpenter | NodeOwner::Fargate);
     let nodes: Vec<String> =
         cx.inventory.nodes.values().filter(is_replaced).map(|node| node.name.clone()).collect();
     if !nodes.is_empty() {
@@ -227,7 +227,7 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
     let version = text(group, "/version");
     if !matches!(status, "ACTIVE" | "UPDATING") {
         let issues: Vec<&str> = items(group, "/health/issues").map(|issue| text(issue, "/code")).collect();
-        add_broken::<Part>(name, &format!("{status} ({})", issues.join(", ")), is_left, findings);
+        add_broken::<EksPart>(name, &format!("{status} ({})", issues.join(", ")), is_left, findings);
     }
     if is_left {
         findings.note(format!("node group {name} is excluded"));
@@ -239,7 +239,7 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
         findings.refuse(nameless(text).with_hint(hint));
     }
     if let Some(version) = minor(version).filter(|version| version.minor + lag(*version) < to.minor) {
-        findings.refuse_text(too_old(Part::WHAT, name, version, to));
+        findings.refuse_text(too_old(EksPart::WHAT, name, version, to));
     }
 }
 
@@ -272,13 +272,13 @@ fn failed(id: &str, state: &str, answer: &Json) -> Failure {
     Failure::last(format!("update {id} is {state}: {}", said.join("; "))).with_hint(hint)
 }
 
-impl Part {
+impl EksPart {
     /// Returns the option that names this part in commands about updates.
     fn option(self) -> &'static str {
         match self {
-            Part::ControlPlane => "",
-            Part::NodeGroup => " --nodegroup-name {group}",
-            Part::Addon => " --addon-name {addon}",
+            EksPart::ControlPlane => "",
+            EksPart::NodeGroup => " --nodegroup-name {group}",
+            EksPart::Addon => " --addon-name {addon}",
         }
     }
 
@@ -292,22 +292,22 @@ impl Part {
     /// Starts an update to an older or newer version, and returns its ID.
     async fn start_update(self, cx: &Context, version: &str, token: &str) -> Result<String> {
         let line = match self {
-            Part::ControlPlane => {
+            EksPart::ControlPlane => {
                 "aws eks update-cluster-version --name {cluster} --kubernetes-version {} --client-request-token {} --output json"
             }
-            Part::NodeGroup => {
+            EksPart::NodeGroup => {
                 "aws eks update-nodegroup-version --cluster-name {cluster} --nodegroup-name {group} --kubernetes-version {} --client-request-token {} --output json"
             }
             // `PRESERVE` keeps manual changes.
-            Part::Addon => {
+            EksPart::Addon => {
                 "aws eks update-addon --cluster-name {cluster} --addon-name {addon} --addon-version {} --resolve-conflicts PRESERVE --client-request-token {} --output json"
             }
         };
         let forces = match self {
             // EKS itself may reject an upgrade or a way back if an insight has the status ERROR.
-            Part::ControlPlane => args::is(cx, "insights", "allow"),
-            Part::NodeGroup => EksNodeGroupArgs::of(cx)?.force == Force::Allow,
-            Part::Addon => false,
+            EksPart::ControlPlane => args::is(cx, "insights", "allow"),
+            EksPart::NodeGroup => EksNodeGroupArgs::of(cx)?.force == Force::Allow,
+            EksPart::Addon => false,
         };
         let line = format!("{line}{}", if forces { " --force" } else { "" });
         let answer = change(cx, &line, &[version, token]).await?;
@@ -316,12 +316,12 @@ impl Part {
 }
 
 #[async_trait]
-impl Managed for Part {
+impl Managed for EksPart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let now = match self {
-            Part::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),
-            Part::NodeGroup => text(&group(cx, args::text(cx, "group")?).await?, "/version").to_string(),
-            Part::Addon => return eks_addons::versions(cx).await,
+            EksPart::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),
+            EksPart::NodeGroup => text(&group(cx, args::text(cx, "group")?).await?, "/version").to_string(),
+            EksPart::Addon => return eks_addons::versions(cx).await,
         };
         Ok(PartVersions::new(&now, &target(cx)?.1, ""))
     }
@@ -341,8 +341,8 @@ impl Managed for Part {
     async fn begin(&self, cx: &Context) -> Result<String> {
         let (minor, to) = target(cx)?;
         let version = match self {
-            Part::ControlPlane => to,
-            Part::NodeGroup => {
+            EksPart::ControlPlane => to,
+            EksPart::NodeGroup => {
                 let cluster = args::text(cx, "cluster")?;
                 let name = args::text(cx, "group")?;
                 if has_custom_image(&group(cx, name).await?) {
@@ -351,13 +351,13 @@ impl Managed for Part {
                 }
                 to
             }
-            Part::Addon => eks_addons::versions(cx).await?.wanted,
+            EksPart::Addon => eks_addons::versions(cx).await?.wanted,
         };
         self.start_update(cx, &version, &token(cx)).await
     }
 
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str> {
-        args::text(cx, "group").ok().filter(|_| *self == Part::NodeGroup)
+        args::text(cx, "group").ok().filter(|_| *self == EksPart::NodeGroup)
     }
 
     /// EKS chooses the patch, so only the new nodes show the version of a group.
@@ -368,23 +368,23 @@ impl Managed for Part {
             return Ok(Value::None);
         };
         let nodes = api::nodes(&kube).await?;
-        let own = nodes.iter().filter(|node| api::label(&node.metadata, Part::LABEL) == Some(group));
+        let own = nodes.iter().filter(|node| api::label(&node.metadata, EksPart::LABEL) == Some(group));
         let newest = own.filter_map(|node| api::kubelet_version(node).parse::<Version>().ok()).max();
         Ok(newest.filter(|version| version.minor() == to).map_or(Value::None, Value::Version))
     }
 
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         match self.start_update(cx, old, &format!("{}-back", token(cx))).await {
-            Err(failure) if *self == Part::ControlPlane => Err(explain_refusal(cx, failure).await),
+            Err(failure) if *self == EksPart::ControlPlane => Err(explain_refusal(cx, failure).await),
             other => other,
         }
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         let answer = self.update(cx, id).await?;
         // An unknown state counts as running.
         Ok(match text(&answer, "/update/status") {
-            "Successful" => Operation::Done,
+            "Successful" => OperationState::Done,
             state @ ("Failed" | "Cancelled") => {
                 let mut failure = failed(id, state, &answer);
                 let is_blocked = text(&answer, "/update/errors/0/errorCode") == "PodEvictionFailure";
@@ -393,15 +393,15 @@ impl Managed for Part {
                     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
                     failure.message += &protected_pod(cx, &names).await;
                 }
-                Operation::Failed(failure)
+                OperationState::Failed(failure)
             }
-            state => Operation::Runs(format!("update {id} is {state}")),
+            state => OperationState::Runs(format!("update {id} is {state}")),
         })
     }
 }
 
 #[async_trait]
-impl NodeGroups for Part {
+impl NodeGroups for EksPart {
     const WHAT: &'static str = "node group";
     const ARGUMENT: &'static str = "group";
     const LABEL: &'static str = "eks.amazonaws.com/nodegroup";
@@ -425,7 +425,7 @@ mod tests {
     use stdlib::verb::record;
 
     use super::*;
-    use crate::managed::Upgrade;
+    use crate::managed::UpgradePart;
 
     const DESCRIBE: &str = "aws eks describe-cluster --name prod --output json";
     const LIST: &str = "aws eks list-updates --name prod --output json";
@@ -458,7 +458,7 @@ mod tests {
         let fixture =
             fixture.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Successful", ""));
         let cx = step(&fixture, &[]);
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &cx).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(EksPart::ControlPlane), &cx).await, Ok(Value::None));
         assert_eq!(fixture.sent().lines().filter(|line| line.contains("update-cluster-version")).count(), 1);
     }
 
@@ -467,7 +467,8 @@ mod tests {
         let fixture = Fixture::default().says(DESCRIBE, &cluster_of("1.33"));
         let fixture = fixture.says(LIST, r#"{"updateIds":["u1"]}"#).says(UPDATE, &state_of("InProgress", ""));
         let cx = step(&fixture, &[]);
-        let Ok(Progress::Pending { handle, .. }) = Upgrade(Part::ControlPlane).start(&cx, &Value::None).await
+        let Ok(Progress::Pending { handle, .. }) =
+            UpgradePart(EksPart::ControlPlane).start(&cx, &Value::None).await
         else {
             panic!()
         };
@@ -482,7 +483,7 @@ mod tests {
             Fixture::default().says(DESCRIBE, &cluster_of("1.33")).says(LIST, r#"{"updateIds":["u1"]}"#);
         let fixture =
             fixture.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Failed", error));
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
+        let failure = perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "update u1 is Failed: PodEvictionFailure: Reached max retries (i-1)");
         assert!(failure.class == Class::Final && failure.hint.contains("force=allow"));
     }
@@ -497,7 +498,9 @@ mod tests {
             let fixture = Fixture::default().says(GROUP, group).says(UPDATES, "{}").says(STATE, state);
             fixture.cluster.down(true);
             let cx = step(&fixture, &[("group", Value::Text("web".into()))]);
-            Upgrade(Part::NodeGroup).poll(&cx, &record([("operation", Value::Text("u1".into()))])).await
+            UpgradePart(EksPart::NodeGroup)
+                .poll(&cx, &record([("operation", Value::Text("u1".into()))]))
+                .await
         };
 
         let Ok(Progress::Noted(note)) = poll(&state_of("Successful", "")).await else { panic!() };
@@ -519,10 +522,10 @@ mod tests {
             .says(DESCRIBE, &cluster_of("1.34"))
             .says(back, r#"{"update":{"id":"u2"}}"#)
             .says(&UPDATE.replace("u1", "u2"), &state_of("Successful", ""));
-        Upgrade(Part::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
+        UpgradePart(EksPart::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
         assert!(fixture.sent().contains(back));
         let fixture = Fixture::default().says(LIST, "{}").says(DESCRIBE, &cluster_of("1.33"));
-        Upgrade(Part::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
+        UpgradePart(EksPart::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
         assert!(!fixture.sent().contains("update-cluster-version"), "the update has never started");
     }
 
@@ -530,7 +533,7 @@ mod tests {
     async fn does_nothing_at_the_target_version() {
         let fixture = Fixture::default().says(DESCRIBE, &cluster_of("1.34"));
         assert_eq!(
-            perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await,
+            perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await,
             Ok(Value::Text("already at 1.34".into()))
         );
     }
@@ -540,7 +543,7 @@ mod tests {
         let addon = [("addon", Value::Text("vpc-cni".into()))];
         let list = "aws eks list-addons --cluster-name prod --output json";
         let fixture = Fixture::default().says(list, r#"{"addons":["coredns"]}"#);
-        let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
+        let text = perform(&UpgradePart(EksPart::Addon), &step(&fixture, &addon)).await.unwrap();
         assert_eq!(text, Value::Text("vpc-cni is not an EKS-managed add-on: upgrade it yourself".into()));
         let fixture = Fixture::default()
             .says(list, r#"{"addons":["vpc-cni"]}"#)
@@ -552,7 +555,7 @@ mod tests {
                 "aws eks describe-addon-versions --addon-name vpc-cni --kubernetes-version 1.34 --output json",
                 r#"{"addons":[{"addonVersions":[{"addonVersion":"v1.20.2-eksbuild.3","compatibilities":[{"clusterVersion":"1.34","defaultVersion":true}]}]}]}"#,
             );
-        let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
+        let text = perform(&UpgradePart(EksPart::Addon), &step(&fixture, &addon)).await.unwrap();
         assert_eq!(
             text,
             Value::Text("already at v1.21.0-eksbuild.1, newer than the default v1.20.2-eksbuild.3".into())
@@ -562,7 +565,7 @@ mod tests {
     #[tokio::test]
     async fn reports_a_missing_command() {
         let fixture = Fixture::default();
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
+        let failure = perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "`aws` is not installed on this machine");
     }
 
@@ -589,14 +592,14 @@ mod tests {
     const CUSTOM_IMAGE: &str = r#"{"nodegroup":{"version":"1.33","status":"ACTIVE","amiType":"CUSTOM"}}"#;
 
     #[tokio::test]
-    async fn refuses_a_group_with_a_custom_image_unless_it_is_left_out() {
+    async fn refuses_a_group_with_a_custom_image_unless_it_is_excluded() {
         let text = check("1.33", CUSTOM_IMAGE, "{}", "refuse").await.unwrap_err();
         assert!(text.starts_with("node group web uses a custom image"), "{text}");
         let fixture = Fixture::default()
             .says(GROUP, CUSTOM_IMAGE)
             .says("aws eks list-updates --name prod --nodegroup-name web --output json", "{}");
         let group = [("group", Value::Text("web".into()))];
-        let failure = perform(&Upgrade(Part::NodeGroup), &step(&fixture, &group)).await.unwrap_err();
+        let failure = perform(&UpgradePart(EksPart::NodeGroup), &step(&fixture, &group)).await.unwrap_err();
         assert!(failure.hint.contains("--launch-template"), "{failure:?}");
         assert!(!fixture.sent().contains("update-nodegroup-version"));
     }
@@ -609,7 +612,7 @@ mod tests {
             .says(LIST, "{}")
             .says(begin, &state_of("InProgress", ""));
         let cx = step(&fixture, &[("insights", Value::Text("allow".into()))]);
-        assert!(Upgrade(Part::ControlPlane).start(&cx, &Value::None).await.is_ok());
+        assert!(UpgradePart(EksPart::ControlPlane).start(&cx, &Value::None).await.is_ok());
     }
 
     #[tokio::test]
@@ -623,13 +626,13 @@ mod tests {
             .ends(UPDATE, 255, "", timeout)
             .ends(UPDATE, 255, "", timeout)
             .says(UPDATE, &state_of("Successful", ""));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await, Ok(Value::None));
         let fixture = Fixture::default()
             .says(DESCRIBE, &cluster_of("1.33"))
             .says(LIST, r#"{"updateIds":["u1"]}"#)
             .says(UPDATE, &state_of("InProgress", ""))
             .ends(UPDATE, 255, "", timeout);
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
+        let failure = perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient, "{failure:?}");
         assert!(fixture.sent().matches(UPDATE).count() > 40);
     }
@@ -698,14 +701,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn warns_about_what_can_close_the_way_back() {
+    async fn warns_about_what_can_close_the_rollback_window() {
         let warning = |labels: &[(&str, &str)], policy: &str| {
             let mut cx = step(&Fixture::default(), &[]);
             let labels = labels.iter().map(|(name, value)| (name.to_string(), value.to_string()));
             std::sync::Arc::make_mut(&mut cx.inventory).nodes[0].labels.extend(labels);
             let cluster = serde_json::json!({ "cluster": { "upgradePolicy": { "supportType": policy } } });
             let mut findings = Findings::default();
-            judge_way_back(&cx, "prod", &cluster, &mut findings);
+            judge_rollback_window(&cx, "prod", &cluster, &mut findings);
             findings.conclude(String::new(), "").unwrap()
         };
         let karpenter = ("karpenter.sh/nodepool", "default");
@@ -714,7 +717,7 @@ mod tests {
             assert!(warning(&[label], "EXTENDED").contains("warning: Karpenter or Fargate may replace n1"));
         }
         assert_eq!(warning(&[karpenter, (kind, "auto")], "EXTENDED"), "");
-        assert_eq!(warning(&[(Part::LABEL, "web")], "EXTENDED"), "");
+        assert_eq!(warning(&[(EksPart::LABEL, "web")], "EXTENDED"), "");
         assert!(warning(&[], "STANDARD").contains("--name prod --upgrade-policy supportType=EXTENDED"));
     }
 
@@ -729,7 +732,7 @@ mod tests {
                 "aws eks list-insights --cluster-name prod --filter categories=ROLLBACK_READINESS --output json",
                 r#"{"insights":[{"name":"Kubelet version skew","insightStatus":{"status":"ERROR","reason":"2 newer nodes"}}]}"#,
             );
-        let failure = Upgrade(Part::ControlPlane)
+        let failure = UpgradePart(EksPart::ControlPlane)
             .undo(&step(&fixture, &[]), &Value::Text("1.33".into()))
             .await
             .unwrap_err();

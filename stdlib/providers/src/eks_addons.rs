@@ -11,7 +11,7 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::packages::numbers;
 use stdlib::verb::Result;
 
-use crate::eks::{Part, target};
+use crate::eks::{EksPart, target};
 use crate::managed::{PartVersions, ask, items, text};
 use crate::node_groups::named_in_leave;
 use crate::one_by_one::Several;
@@ -143,22 +143,22 @@ pub(crate) async fn check(
 }
 
 /// The add-ons that have no step of their own.
-pub(crate) struct Others;
+pub(crate) struct OtherAddons;
 
 #[async_trait]
-impl Several for Others {
-    type One = Part;
+impl Several for OtherAddons {
+    type One = EksPart;
     const ARGUMENT: &'static str = "addon";
 
-    fn one(&self) -> Part {
-        Part::Addon
+    fn one(&self) -> EksPart {
+        EksPart::Addon
     }
 
     async fn left(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
-        let left_out = named_in_leave(cx)?;
+        let excluded = named_in_leave(cx)?;
         let mut left = Vec::new();
         for name in names(cx).await? {
-            if BASIC.contains(&name.as_str()) || left_out.contains(&name) {
+            if BASIC.contains(&name.as_str()) || excluded.contains(&name) {
                 continue;
             }
             let versions = Addon::read(cx, &name).await?.versions(target(cx)?.0)?;
@@ -254,14 +254,14 @@ mod tests {
     async fn the_step_for_the_other_addons_names_them_and_keeps_their_old_releases() {
         let fixture = cluster(&[("v1.55.0", true)]);
         let Ok(Check::Needs { current, desired, undo_state: before, .. }) =
-            OneByOne(Others).check(&step(&fixture, &[])).await
+            OneByOne(OtherAddons).check(&step(&fixture, &[])).await
         else {
             panic!()
         };
         assert_eq!((current.as_str(), desired.as_str()), ("aws-ebs-csi-driver v1.30.0", "v1.55.0"));
         assert_eq!(before.get(EBS).and_then(Value::as_text), Some("v1.30.0"));
 
-        let said = perform(&OneByOne(Others), &step(&fixture, &[EBS])).await;
+        let said = perform(&OneByOne(OtherAddons), &step(&fixture, &[EBS])).await;
         assert_eq!(said, Ok(Value::Text("no other add-on needs an upgrade".into())));
     }
 }

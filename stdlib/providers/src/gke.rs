@@ -16,16 +16,16 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::verb::{Result, first_of};
 
 use crate::managed::{
-    self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
-    too_old, version, warn_of_unknown_offer, way_back,
+    self, Managed, OperationState, PartVersions, ask, change, check_rollback_window, cluster_version, items,
+    rollback_window, text, too_old, version, warn_of_unknown_offer,
 };
-use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
 use crate::same_cluster::{self, ProviderCluster};
-use crate::{other_nodes, owner};
+use crate::{other_nodes, owning_tool};
 
 /// `gke upgrade control plane` and `gke upgrade node pool`: the part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum GkePart {
     /// The control plane.
     ControlPlane,
     /// The node pool that the step names.
@@ -108,12 +108,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor version, which GKE does not allow"));
     } else if to > now {
         check_offer(cx, &cluster, &wanted, &mut findings).await?;
-        owner::warn(&cluster["resourceLabels"], &mut findings);
+        owning_tool::warn(&cluster["resourceLabels"], &mut findings);
     }
     warn_of_cluster(cx, &cluster, &mut findings);
 
-    check_way_back(cx, "GKE", &mut findings);
-    if !way_back(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
+    check_rollback_window(cx, "GKE", &mut findings);
+    if !rollback_window(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
         findings.refuse_text(format!(
             "GKE supports a rollback window only for minor upgrades to {SINCE} or later: remove `rollback_window`"
         ));
@@ -218,17 +218,17 @@ fn warn_of_cluster(cx: &Context, cluster: &Json, findings: &mut Findings) {
 /// Checks the node pools.
 async fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findings) -> Result<()> {
     if !is_autopilot(cluster) {
-        other_nodes::warn::<Part>(cx, findings);
+        other_nodes::warn::<GkePart>(cx, findings);
     }
     let names: Vec<&str> = items(cluster, "/nodePools").map(|pool| text(pool, "/name")).collect();
-    check_leave::<Part>(cx, &names, findings)?;
+    check_leave::<GkePart>(cx, &names, findings)?;
 
-    let left = left_out::<Part>(cx).await?;
+    let left = excluded::<GkePart>(cx).await?;
     for pool in items(cluster, "/nodePools") {
         let name = text(pool, "/name");
         let status = text(pool, "/status");
         if matches!(status, "ERROR" | "RUNNING_WITH_ERROR" | "STOPPING") {
-            add_broken::<Part>(name, status, left.contains(name), findings);
+            add_broken::<GkePart>(name, status, left.contains(name), findings);
         }
         // <https://cloud.google.com/kubernetes-engine/docs/concepts/node-pool-upgrade-strategies>
         let waits = text(pool, "/upgradeSettings/strategy") == "BLUE_GREEN"
@@ -245,7 +245,7 @@ async fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut 
         // GKE supports nodes that are up to two minor releases older than their control plane.
         // https://cloud.google.com/kubernetes-engine/versioning
         if let Some(old) = version(text(pool, "/version")).filter(|version| version.minor + 2 < to.minor) {
-            findings.refuse_text(too_old(Part::WHAT, name, old, to));
+            findings.refuse_text(too_old(GkePart::WHAT, name, old, to));
         }
     }
     Ok(())
@@ -302,18 +302,18 @@ async fn finish(cx: &Context) -> Result<String> {
     }
 }
 
-impl Part {
+impl GkePart {
     /// Returns the name of the node pool, or `None` for the control plane.
     fn pool(self, cx: &Context) -> Result<Option<&str>> {
         match self {
-            Part::ControlPlane => Ok(None),
-            Part::NodePool => args::text(cx, "pool").map(Some),
+            GkePart::ControlPlane => Ok(None),
+            GkePart::NodePool => args::text(cx, "pool").map(Some),
         }
     }
 }
 
 #[async_trait]
-impl Managed for Part {
+impl Managed for GkePart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let cluster = describe(cx).await?;
         let part = self.pool(cx)?;
@@ -360,16 +360,18 @@ impl Managed for Part {
         begin(cx, None, old, false).await
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         let line = "gcloud container operations describe {} --location {location} --format=json";
         let answer = ask(cx, line, &[id]).await?;
         let error = text(&answer, "/error/message");
         Ok(match text(&answer, "/status") {
-            "DONE" if error.is_empty() => Operation::Done,
-            "DONE" => Operation::Failed(Failure::last(format!("operation {id} failed: {error}")).with_hint(
-                "fix the cause, then run `kup resume` to retry the upgrade; upgraded nodes are kept",
-            )),
-            state => Operation::Runs(format!("operation {id} is {state}")),
+            "DONE" if error.is_empty() => OperationState::Done,
+            "DONE" => {
+                OperationState::Failed(Failure::last(format!("operation {id} failed: {error}")).with_hint(
+                    "fix the cause, then run `kup resume` to retry the upgrade; upgraded nodes are kept",
+                ))
+            }
+            state => OperationState::Runs(format!("operation {id} is {state}")),
         })
     }
 }
@@ -380,7 +382,7 @@ fn unfinished(status: &str) -> &str {
 }
 
 #[async_trait]
-impl NodeGroups for Part {
+impl NodeGroups for GkePart {
     const WHAT: &'static str = "node pool";
     const ARGUMENT: &'static str = "pool";
     const LABEL: &'static str = "cloud.google.com/gke-nodepool";
@@ -411,7 +413,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::managed::Upgrade;
+    use crate::managed::UpgradePart;
 
     const DESCRIBE: &str = "gcloud container clusters describe prod --location eu --format=json";
     const LIST: &str = "gcloud container operations list --location eu --filter=status!=DONE --format=json";
@@ -454,7 +456,7 @@ mod tests {
             .says(LIST, &format!("[{}]", operation("RUNNING")))
             .says(look, &operation("RUNNING"))
             .says(look, &operation("DONE"));
-        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(perform(&UpgradePart(GkePart::NodePool), &step(&fixture)).await, Ok(Value::None));
         assert_eq!(fixture.sent().lines().filter(|line| line.contains("clusters upgrade")).count(), 1);
     }
 
@@ -479,7 +481,7 @@ mod tests {
             Arc::make_mut(&mut cx.args).insert("emulate".into(), Value::Bool(true));
             cx
         };
-        let control_plane = Upgrade(Part::ControlPlane);
+        let control_plane = UpgradePart(GkePart::ControlPlane);
         let first = Fixture::default()
             .says(DESCRIBE, &cluster(OLD, OLD, "RUNNING"))
             .says(DESCRIBE, &emulating("1.33"))
@@ -516,7 +518,8 @@ mod tests {
         let operation = r#"{"name":"op1","operationType":"UPGRADE_MASTER","status":"DONE","error":{"code":13,"message":"internal"}}"#;
         let fixture = Fixture::default()
             .says("gcloud container operations describe op1 --location eu --format=json", operation);
-        let Ok(Operation::Failed(failure)) = Part::ControlPlane.follow(&step(&fixture), "op1").await else {
+        let Ok(OperationState::Failed(failure)) = GkePart::ControlPlane.follow(&step(&fixture), "op1").await
+        else {
             panic!()
         };
         assert_eq!(failure.message, "operation op1 failed: internal");
@@ -527,10 +530,10 @@ mod tests {
         let pools = cluster(TARGET, "1.33.4-gke.1", "RUNNING");
         let fixture =
             Fixture::default().says(DESCRIBE, &pools.replacen('{', r#"{"autopilot":{"enabled":true},"#, 1));
-        let done = perform(&Upgrade(Part::NodePool), &step(&fixture)).await;
+        let done = perform(&UpgradePart(GkePart::NodePool), &step(&fixture)).await;
         assert_eq!(done, Ok(Value::Text(AUTOPILOT.into())));
         assert!(!fixture.sent().contains("clusters upgrade"));
-        assert_eq!(Part::NodePool.list(&step(&fixture)).await, Ok(Vec::new()));
+        assert_eq!(GkePart::NodePool.list(&step(&fixture)).await, Ok(Vec::new()));
         assert!(check(&step(&fixture)).await.unwrap().contains(AUTOPILOT));
     }
 

@@ -17,7 +17,7 @@ mod managed;
 mod node_groups;
 mod one_by_one;
 mod other_nodes;
-mod owner;
+mod owning_tool;
 mod rancher;
 mod same_cluster;
 mod windows;
@@ -36,22 +36,22 @@ pub const MODULES: &[(&str, &str)] = &[
 pub fn verbs() -> Vec<Verb> {
     let managed = vec![
         check("check eks", |cx| Box::pin(eks::check(cx))),
-        verb("eks upgrade control plane", managed::Upgrade(eks::Part::ControlPlane)),
-        verb("eks upgrade addon", managed::Upgrade(eks::Part::Addon)),
-        verb("eks upgrade other addons", OneByOne(eks_addons::Others)),
-        verb("eks upgrade node group", managed::Upgrade(eks::Part::NodeGroup)),
-        verb("eks upgrade empty node groups", OneByOne(EmptyGroups(eks::Part::NodeGroup))),
-        check("check eks node groups", |cx| Box::pin(node_groups::check(eks::Part::NodeGroup, cx))),
+        verb("eks upgrade control plane", managed::UpgradePart(eks::EksPart::ControlPlane)),
+        verb("eks upgrade addon", managed::UpgradePart(eks::EksPart::Addon)),
+        verb("eks upgrade other addons", OneByOne(eks_addons::OtherAddons)),
+        verb("eks upgrade node group", managed::UpgradePart(eks::EksPart::NodeGroup)),
+        verb("eks upgrade empty node groups", OneByOne(EmptyGroups(eks::EksPart::NodeGroup))),
+        check("check eks node groups", |cx| Box::pin(node_groups::check(eks::EksPart::NodeGroup, cx))),
         check("check gke", |cx| Box::pin(gke::check(cx))),
-        verb("gke upgrade control plane", managed::Upgrade(gke::Part::ControlPlane)),
-        verb("gke upgrade node pool", managed::Upgrade(gke::Part::NodePool)),
-        verb("gke upgrade empty node pools", OneByOne(EmptyGroups(gke::Part::NodePool))),
-        check("check gke node pools", |cx| Box::pin(node_groups::check(gke::Part::NodePool, cx))),
+        verb("gke upgrade control plane", managed::UpgradePart(gke::GkePart::ControlPlane)),
+        verb("gke upgrade node pool", managed::UpgradePart(gke::GkePart::NodePool)),
+        verb("gke upgrade empty node pools", OneByOne(EmptyGroups(gke::GkePart::NodePool))),
+        check("check gke node pools", |cx| Box::pin(node_groups::check(gke::GkePart::NodePool, cx))),
         check("check aks", |cx| Box::pin(aks::check(cx))),
-        verb("aks upgrade control plane", managed::Upgrade(aks::Part::ControlPlane)),
-        verb("aks upgrade node pool", managed::Upgrade(aks::Part::NodePool)),
-        verb("aks upgrade empty node pools", OneByOne(EmptyGroups(aks::Part::NodePool))),
-        check("check aks node pools", |cx| Box::pin(node_groups::check(aks::Part::NodePool, cx))),
+        verb("aks upgrade control plane", managed::UpgradePart(aks::AksPart::ControlPlane)),
+        verb("aks upgrade node pool", managed::UpgradePart(aks::AksPart::NodePool)),
+        verb("aks upgrade empty node pools", OneByOne(EmptyGroups(aks::AksPart::NodePool))),
+        check("check aks node pools", |cx| Box::pin(node_groups::check(aks::AksPart::NodePool, cx))),
     ];
     [managed, rancher::verbs(), windows::verbs()].into_iter().flatten().collect()
 }

@@ -26,7 +26,7 @@ use stdlib::{args, handle};
 const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// How long EKS and GKE can return a control plane to its previous minor version.
-const WAY_BACK: Duration = Duration::from_secs(7 * 24 * 3600);
+const ROLLBACK_WINDOW: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// How long requests to the provider may fail before the step fails. The upgrade itself continues at the provider.
 const LONGEST_SILENCE: Duration = Duration::from_secs(15 * 60);
@@ -44,7 +44,7 @@ pub(crate) trait Managed: Send + Sync {
     async fn begin(&self, cx: &Context) -> Result<String>;
 
     /// Returns the state of an upgrade.
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation>;
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState>;
 
     /// Returns the name of the node group whose nodes the provider drains for this part.
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
@@ -100,7 +100,7 @@ impl PartVersions {
 }
 
 /// The state of an operation.
-pub(crate) enum Operation {
+pub(crate) enum OperationState {
     /// The operation is running. Contains a description for the user.
     Runs(String),
     /// The operation has succeeded.
@@ -110,10 +110,10 @@ pub(crate) enum Operation {
 }
 
 /// The action that upgrades a part of a cluster.
-pub(crate) struct Upgrade<M>(pub(crate) M);
+pub(crate) struct UpgradePart<M>(pub(crate) M);
 
 #[async_trait]
-impl<M: Managed> Action for Upgrade<M> {
+impl<M: Managed> Action for UpgradePart<M> {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let seen = self.0.versions(cx).await?;
         if let Some(why) = seen.done() {
@@ -143,10 +143,10 @@ impl<M: Managed> Action for Upgrade<M> {
         let id = operation.as_str();
         let has_ended = was_found && id.is_empty();
 
-        match if has_ended { Ok(Operation::Done) } else { self.0.follow(cx, id).await } {
-            Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
-            Ok(Operation::Failed(failure)) => Err(failure),
-            Ok(Operation::Done) => match self.0.versions(cx).await {
+        match if has_ended { Ok(OperationState::Done) } else { self.0.follow(cx, id).await } {
+            Ok(OperationState::Runs(reason)) => Ok(following(id, was_found, &reason)),
+            Ok(OperationState::Failed(failure)) => Err(failure),
+            Ok(OperationState::Done) => match self.0.versions(cx).await {
                 Ok(seen) if seen.done().is_some() => Ok(self.finish(cx).await),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
@@ -177,7 +177,7 @@ impl<M: Managed> Action for Upgrade<M> {
     }
 }
 
-impl<M: Managed> Upgrade<M> {
+impl<M: Managed> UpgradePart<M> {
     /// Ends the step with its result. The provider has done its work, so a missing result is only a warning.
     async fn finish(&self, cx: &Context) -> Progress {
         match self.0.result(cx).await {
@@ -194,9 +194,9 @@ impl<M: Managed> Upgrade<M> {
         let mut handle = Value::None;
         loop {
             handle = match self.0.follow(cx, id).await {
-                Ok(Operation::Done) => return Ok(()),
-                Ok(Operation::Failed(failure)) => return Err(failure),
-                Ok(Operation::Runs(_)) => Value::None,
+                Ok(OperationState::Done) => return Ok(()),
+                Ok(OperationState::Failed(failure)) => return Err(failure),
+                Ok(OperationState::Runs(_)) => Value::None,
                 Err(failure) => note_silence(cx, &handle, failure)?,
             };
             cx.ports.clock.sleep(POLL_INTERVAL).await;
@@ -242,13 +242,13 @@ fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value>
 }
 
 /// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.
-pub(crate) fn way_back(cx: &Context) -> Duration {
+pub(crate) fn rollback_window(cx: &Context) -> Duration {
     args::duration(cx, "way_back").unwrap_or_default()
 }
 
 /// Refuses a way back that is longer than the provider keeps it open.
-pub(crate) fn check_way_back(cx: &Context, provider: &str, findings: &mut Findings) {
-    if way_back(cx) > WAY_BACK {
+pub(crate) fn check_rollback_window(cx: &Context, provider: &str, findings: &mut Findings) {
+    if rollback_window(cx) > ROLLBACK_WINDOW {
         let text =
             format!("{provider} limits the rollback window to 7 days: set a shorter `rollback_window`");
         findings.refuse_text(text);

@@ -15,7 +15,7 @@ use stdlib::{api, args};
 
 use crate::managed::{Managed, PartVersions};
 use crate::one_by_one::Several;
-use crate::{other_nodes, owner};
+use crate::{other_nodes, owning_tool};
 
 const HINT: &str = "run the playbook again to upgrade the rest";
 
@@ -77,7 +77,7 @@ pub(crate) fn add_broken<G: NodeGroups>(name: &str, state: &str, is_left: bool, 
 }
 
 /// Returns the groups that the run leaves out: those that the playbook names, and those whose nodes the user has all left out.
-pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<String>> {
+pub(crate) async fn excluded<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<String>> {
     let inventory = &cx.inventory;
     let (chosen, others): (Vec<_>, Vec<_>) =
         inventory.nodes.values().partition(|node| inventory.is_chosen(&node.name));
@@ -110,10 +110,10 @@ impl<G: NodeGroups> Several for EmptyGroups<G> {
     async fn left(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let with_nodes: BTreeSet<&String> =
             cx.inventory.nodes.values().filter_map(|node| node.labels.get(G::LABEL)).collect();
-        let left_out = left_out::<G>(cx).await?;
+        let excluded = excluded::<G>(cx).await?;
         let mut left = self.0.list(cx).await?;
         left.retain(|(name, seen)| {
-            !left_out.contains(name) && !with_nodes.contains(name) && seen.done().is_none()
+            !excluded.contains(name) && !with_nodes.contains(name) && seen.done().is_none()
         });
         Ok(left)
     }
@@ -125,7 +125,7 @@ impl<G: NodeGroups> Several for EmptyGroups<G> {
 
 /// Checks that every group has the target version, including groups without nodes, and that the nodes report this version.
 pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> {
-    let left = left_out::<G>(cx).await?;
+    let left = excluded::<G>(cx).await?;
     let mut groups = part.list(cx).await?;
     let mut findings = Findings::default();
     for name in left.iter().filter(|name| groups.iter().any(|(group, _)| group == *name)) {
@@ -157,7 +157,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
         }
     }
     other_nodes::warn_of_old_ones(&others, &mut findings);
-    owner::warn(&part.tags(cx).await?, &mut findings);
+    owning_tool::warn(&part.tags(cx).await?, &mut findings);
 
     if findings.against.is_empty() && findings.named.is_empty() && !late.is_empty() {
         // It may take a moment until a new node reports its version.
@@ -185,7 +185,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::aks::Part;
+    use crate::aks::AksPart;
     use crate::one_by_one::OneByOne;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";
@@ -197,7 +197,7 @@ mod tests {
         let mut cx =
             fixture.step(&[("group", text("rg")), ("cluster", text("prod")), ("to", to), ("leave", leave)]);
         let inventory = Arc::make_mut(&mut cx.inventory);
-        inventory.nodes[0].labels.insert(Part::LABEL.to_string(), "web".to_string());
+        inventory.nodes[0].labels.insert(AksPart::LABEL.to_string(), "web".to_string());
         cx
     }
 
@@ -236,7 +236,7 @@ mod tests {
                 .says(&show, &state("1.34.2", "Upgrading"))
                 .says(&show, &state("1.34.2", "Succeeded"));
         }
-        let action = OneByOne(EmptyGroups(Part::NodePool));
+        let action = OneByOne(EmptyGroups(AksPart::NodePool));
         let Ok(Check::Needs { current: now, .. }) = action.check(&step(&fixture)).await else { panic!() };
         assert_eq!(now, "batch 1.33.4, night 1.33.4");
         assert_eq!(perform(&action, &step(&fixture)).await, Ok(Value::None));
@@ -245,30 +245,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn leaves_out_the_groups_of_left_out_nodes() {
+    async fn excludes_the_groups_of_excluded_nodes() {
         let fixture = Fixture::default().says(SHOW, &pools(["1.34.2", "1.33.4", "1.34.2"]));
         fixture.cluster.node("n2", "v1.33.4", false);
         let mut node = fixture.cluster.get("/api/v1/nodes/n2");
-        node["metadata"]["labels"] = json!({ Part::LABEL: "batch" });
+        node["metadata"]["labels"] = json!({ AksPart::LABEL: "batch" });
         fixture.cluster.put("/api/v1/nodes/n2", node);
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).excluded.push("n2".to_string());
         let text = "2 node pools at the target version; note: node pool batch was excluded; note: node pool old was excluded";
-        let said = check(Part::NodePool, &cx).await.unwrap().to_string();
+        let said = check(AksPart::NodePool, &cx).await.unwrap().to_string();
         assert!(
             said.starts_with(text)
                 && said.contains("warning: the old version remains on 1 node: n2 (v1.33.4)"),
             "{said}"
         );
         // The pool has nodes, although the inventory does not contain them.
-        let action = OneByOne(EmptyGroups(Part::NodePool));
+        let action = OneByOne(EmptyGroups(AksPart::NodePool));
         assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))));
         // The node of `web` is not among the chosen ones.
         let fixture = Fixture::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).only.push("n3".to_string());
         let text = "2 node pools at the target version; note: node pool old was excluded; note: node pool web was excluded";
-        assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
+        assert_eq!(check(AksPart::NodePool, &cx).await.unwrap(), text);
     }
 
     #[tokio::test]
@@ -276,7 +276,7 @@ mod tests {
         let judge = |name: &str| {
             let cx = Fixture::default().step(&[("leave", Value::List(vec![Value::Text(name.into())]))]);
             let mut findings = Findings::default();
-            check_leave::<Part>(&cx, &["web", "batch"], &mut findings).unwrap();
+            check_leave::<AksPart>(&cx, &["web", "batch"], &mut findings).unwrap();
             findings.conclude(String::new(), "").map(|note| note.to_string())
         };
         assert_eq!(judge("batch").unwrap(), "");
@@ -288,11 +288,11 @@ mod tests {
     async fn reports_groups_and_nodes_with_an_older_version() {
         let judge = |versions: [&str; 3], kubelet: &str| {
             let fixture = Fixture::default().says(SHOW, &pools(versions));
-            let mut node = json!({ "metadata": { "name": "n1", "labels": { Part::LABEL: "web" } } });
+            let mut node = json!({ "metadata": { "name": "n1", "labels": { AksPart::LABEL: "web" } } });
             node["status"] = json!({ "nodeInfo": { "kubeletVersion": kubelet, "architecture": "", "bootID": "", "containerRuntimeVersion": "",
                 "kernelVersion": "", "kubeProxyVersion": "", "machineID": "", "operatingSystem": "linux", "osImage": "", "systemUUID": "" } });
             fixture.cluster.put("/api/v1/nodes/n1", node);
-            async move { check(Part::NodePool, &step(&fixture)).await.map_err(|failure| failure.message) }
+            async move { check(AksPart::NodePool, &step(&fixture)).await.map_err(|failure| failure.message) }
         };
         let well = judge(["1.34.2"; 3], "v1.34.2").await.unwrap();
         assert_eq!(well, "3 node pools at the target version; note: node pool old was excluded");

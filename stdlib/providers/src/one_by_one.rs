@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use stdlib::handle;
 use stdlib::verb::{Result, done, needs_with};
 
-use crate::managed::{self, Managed, PartVersions, Upgrade};
+use crate::managed::{self, Managed, PartVersions, UpgradePart};
 
 /// The parts that such a step upgrades.
 #[async_trait]
@@ -82,13 +82,13 @@ impl<S: Several> Action for OneByOne<S> {
         let Some((part, _)) = self.0.left(cx).await?.into_iter().next() else {
             return Ok(Progress::Done(Value::None));
         };
-        let started = Upgrade(self.0.one()).start(&Self::of(cx, &part), &Value::None).await?;
+        let started = UpgradePart(self.0.one()).start(&Self::of(cx, &part), &Value::None).await?;
         named(&part, started)
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let Handle { part, upgrade } = handle::read(handle)?;
-        match Upgrade(self.0.one()).poll(&Self::of(cx, &part), &handle::write(&upgrade)).await? {
+        match UpgradePart(self.0.one()).poll(&Self::of(cx, &part), &handle::write(&upgrade)).await? {
             Progress::Done(_) => self.start(cx, &Value::None).await,
             pending => named(&part, pending),
         }
@@ -97,7 +97,7 @@ impl<S: Several> Action for OneByOne<S> {
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Value::Record(versions) = before else { return Ok(()) };
         for (part, old) in versions.iter().rev() {
-            Upgrade(self.0.one()).undo(&Self::of(cx, part), old).await?;
+            UpgradePart(self.0.one()).undo(&Self::of(cx, part), old).await?;
         }
         Ok(())
     }

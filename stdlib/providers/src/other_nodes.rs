@@ -16,21 +16,21 @@ const MOST_NAMED: usize = 5;
 
 /// The tool or person that replaces such a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Owner {
+pub(crate) enum NodeOwner {
     Karpenter,
     AutoMode,
     Fargate,
     User,
 }
 
-impl Owner {
+impl NodeOwner {
     /// <https://docs.aws.amazon.com/eks/latest/userguide/auto-upgrade.html>, <https://karpenter.sh/docs/concepts/disruption/>
-    pub(crate) fn of(node: &Node) -> Owner {
+    pub(crate) fn of(node: &Node) -> NodeOwner {
         match node.labels.get("eks.amazonaws.com/compute-type").map(String::as_str) {
-            Some("auto") => Owner::AutoMode,
-            Some("fargate") => Owner::Fargate,
-            _ if node.labels.contains_key("karpenter.sh/nodepool") => Owner::Karpenter,
-            _ => Owner::User,
+            Some("auto") => NodeOwner::AutoMode,
+            Some("fargate") => NodeOwner::Fargate,
+            _ if node.labels.contains_key("karpenter.sh/nodepool") => NodeOwner::Karpenter,
+            _ => NodeOwner::User,
         }
     }
 
@@ -40,13 +40,13 @@ impl Owner {
             "as soon as the control plane is upgraded, regardless of kup's maintenance window and approvals";
         const HOLD: &str = "to prevent this, give each NodePool a disruption budget with `nodes: \"0\"`";
         let (text, hint) = match self {
-            Owner::Karpenter => (format!("Karpenter may replace {nodes} {AT_ONCE}"), HOLD),
-            Owner::AutoMode => (format!("EKS Auto Mode replaces {nodes} {AT_ONCE}"), HOLD),
-            Owner::Fargate => (
+            NodeOwner::Karpenter => (format!("Karpenter may replace {nodes} {AT_ONCE}"), HOLD),
+            NodeOwner::AutoMode => (format!("EKS Auto Mode replaces {nodes} {AT_ONCE}"), HOLD),
+            NodeOwner::Fargate => (
                 format!("Fargate keeps the old version on {nodes} until their pods are recreated"),
                 "after the upgrade, restart their workloads: `kubectl rollout restart`",
             ),
-            Owner::User => (
+            NodeOwner::User => (
                 format!("kup does not upgrade self-managed nodes, which belong to no {group}: {nodes}"),
                 "after the control plane upgrade, upgrade them with the tool that created them",
             ),
@@ -57,11 +57,11 @@ impl Owner {
 
 /// Warns of the old nodes outside of the groups, and says who upgrades them.
 pub(crate) fn warn<G: NodeGroups>(cx: &Context, findings: &mut Findings) {
-    let mut by_owner: BTreeMap<Owner, Vec<String>> = BTreeMap::new();
+    let mut by_owner: BTreeMap<NodeOwner, Vec<String>> = BTreeMap::new();
     for node in cx.inventory.nodes.values().filter(|node| node.is_worker()) {
         let has_group = node.labels.get(G::LABEL).is_some_and(|group| !group.is_empty());
         if !has_group && node.kubelet.as_ref().is_none_or(|kubelet| is_older(cx, kubelet)) {
-            by_owner.entry(Owner::of(node)).or_default().push(node.name.clone());
+            by_owner.entry(NodeOwner::of(node)).or_default().push(node.name.clone());
         }
     }
 
@@ -88,7 +88,7 @@ mod tests {
     use fixtures::fixture::Fixture;
 
     use super::*;
-    use crate::eks::Part;
+    use crate::eks::EksPart;
 
     fn warning(labels: &[(&str, &str)], kubelet: &str) -> String {
         let mut cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
@@ -97,7 +97,7 @@ mod tests {
         node.kubelet = kubelet.parse().ok();
 
         let mut findings = Findings::default();
-        warn::<Part>(&cx, &mut findings);
+        warn::<EksPart>(&cx, &mut findings);
         findings.conclude(String::new(), "").unwrap().to_string()
     }
 
@@ -114,7 +114,7 @@ mod tests {
             let said = warning(&labels, "v1.33.4");
             assert!(said.contains(text), "{said}");
         }
-        assert_eq!(warning(&[(Part::LABEL, "web")], "v1.33.4"), "");
+        assert_eq!(warning(&[(EksPart::LABEL, "web")], "v1.33.4"), "");
         assert_eq!(warning(&[karpenter], "v1.34.1"), "");
     }
 }

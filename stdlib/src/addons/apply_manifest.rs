@@ -20,7 +20,7 @@ use runtime::preview::Preview;
 use serde_json::{Map, Value as Json, json};
 
 use crate::addons::field_diff::{changes, listing};
-use crate::addons::manifest::{ApiLookup, DEFINITION, Object, ObjectName, of_file, unknown};
+use crate::addons::manifest::{ApiLookup, DEFINITION, ManifestObject, ObjectName, of_file, unknown};
 use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
 use crate::addons::wait_rollout;
 use crate::api::{self, LAST_APPLIED};
@@ -186,16 +186,16 @@ fn objects_to_restore(before: &Value) -> Vec<(ObjectName, &Value)> {
 }
 
 /// Reads the objects of the file, the CRDs separately.
-async fn definitions_and_rest(cx: &Context) -> Result<(Vec<Object>, Vec<Object>)> {
-    Ok(of_file(cx).await?.into_iter().partition(Object::is_definition))
+async fn definitions_and_rest(cx: &Context) -> Result<(Vec<ManifestObject>, Vec<ManifestObject>)> {
+    Ok(of_file(cx).await?.into_iter().partition(ManifestObject::is_definition))
 }
 
 /// Compares one object with the cluster. `all` are the objects of the file.
 async fn compare(
     cx: &Context,
     lookup: &mut ApiLookup,
-    object: &mut Object,
-    all: &[Object],
+    object: &mut ManifestObject,
+    all: &[ManifestObject],
 ) -> Result<Comparison> {
     let Some(client) = lookup.api_of(&mut object.name).await? else {
         // The same file may contain the definition of this kind.
@@ -204,8 +204,9 @@ async fn compare(
     };
     let applier = Applier::new(cx, client, object);
     let Some(live) = read(&applier.client, &object.name).await? else {
-        let is_namespace =
-            |other: &Object| other.name.kind == "Namespace" && other.name.name == object.name.namespace;
+        let is_namespace = |other: &ManifestObject| {
+            other.name.kind == "Namespace" && other.name.name == object.name.namespace
+        };
         if !all.iter().any(is_namespace) {
             applier.apply(&object.json, applier.params().dry_run()).await?;
         }
@@ -225,8 +226,8 @@ async fn compare(
 async fn send(
     cx: &Context,
     lookup: &mut ApiLookup,
-    objects: &[Object],
-    definitions: &[Object],
+    objects: &[ManifestObject],
+    definitions: &[ManifestObject],
 ) -> Result<()> {
     for mut object in objects.iter().cloned() {
         let Some(client) = lookup.api_of(&mut object.name).await? else {
@@ -247,13 +248,13 @@ async fn send(
 /// Sends one object of the file to its API.
 struct Applier<'o> {
     client: Api<DynamicObject>,
-    object: &'o Object,
+    object: &'o ManifestObject,
     /// Whether the step may overwrite fields that other managers own.
     is_forced: bool,
 }
 
 impl<'o> Applier<'o> {
-    fn new(cx: &Context, client: Api<DynamicObject>, object: &'o Object) -> Applier<'o> {
+    fn new(cx: &Context, client: Api<DynamicObject>, object: &'o ManifestObject) -> Applier<'o> {
         Applier { client, object, is_forced: args::is(cx, "conflicts", "take") }
     }
 
@@ -361,7 +362,7 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
 }
 
 /// Returns why a definition is not established yet. If another definition already has its names, this is a failure.
-async fn unestablished(lookup: &mut ApiLookup, definition: &Object) -> Result<Option<String>> {
+async fn unestablished(lookup: &mut ApiLookup, definition: &ManifestObject) -> Result<Option<String>> {
     let mut name = definition.name.clone();
     let Some(client) = lookup.api_of(&mut name).await? else { return Err(unknown(&name)) };
     let title = name.title();

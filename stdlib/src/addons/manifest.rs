@@ -23,7 +23,7 @@ pub(crate) const WORKLOADS: [&str; 3] = ["Deployment", "DaemonSet", "StatefulSet
 
 /// An object of a manifest.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Object {
+pub(crate) struct ManifestObject {
     /// The identity of the object.
     pub(crate) name: ObjectName,
     /// The content of the object.
@@ -68,7 +68,7 @@ impl ObjectName {
     }
 }
 
-impl Object {
+impl ManifestObject {
     /// Returns whether the object is a CRD.
     pub(crate) fn is_definition(&self) -> bool {
         self.name.kind == DEFINITION
@@ -83,7 +83,7 @@ impl Object {
 }
 
 /// Reads the objects in the file of a step: first the CRDs, then the namespaces, then the others in their original order.
-pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>> {
+pub(crate) async fn of_file(cx: &Context) -> Result<Vec<ManifestObject>> {
     let path = args::path(cx, "file")?.display().to_string();
     let Some(documents) = document::of_file(cx, &path).await? else {
         return Err(document::missing(
@@ -101,7 +101,7 @@ pub(crate) async fn of_file(cx: &Context) -> Result<Vec<Object>> {
 }
 
 /// Reads the objects in YAML documents. `namespace` is the default for objects without a namespace.
-pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<Object>> {
+pub(crate) fn objects(documents: Vec<Json>, namespace: &str) -> Result<Vec<ManifestObject>> {
     let mut found = Vec::new();
     for document in documents {
         let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
@@ -146,7 +146,7 @@ fn encode_text(secret: &mut Json, name: &ObjectName) -> Result<()> {
     Ok(())
 }
 
-fn object(mut json: Json, namespace: &str) -> Result<Object> {
+fn object(mut json: Json, namespace: &str) -> Result<ManifestObject> {
     let text = |value: &Json, what: &str| {
         match value.as_str() {
         _ if value.is_null() || value == "" => Err(Failure::last(format!("an object has no {what}")).with_hint(
@@ -172,7 +172,7 @@ fn object(mut json: Json, namespace: &str) -> Result<Object> {
     if name.kind == "Secret" && name.version == "v1" {
         encode_text(&mut json, &name)?;
     }
-    Ok(Object { name, json })
+    Ok(ManifestObject { name, json })
 }
 
 /// Finds the API of objects, and caches the resources of each API group.

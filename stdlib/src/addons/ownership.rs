@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntr
 use kube::api::DynamicObject;
 use serde_json::{Map, Value as Json, json};
 
-use crate::addons::manifest::Object;
+use crate::addons::manifest::ManifestObject;
 use crate::api::LAST_APPLIED;
 use crate::document::merge;
 
@@ -144,7 +144,7 @@ fn has_keys(item: &Json, keys: &str) -> bool {
 
 /// Returns the object to send. If `kubectl apply` has applied the object before, this updates its
 /// annotation, so that a later `kubectl apply` knows which fields it may remove.
-pub(crate) fn annotated(object: &Object, live: Option<&DynamicObject>) -> Json {
+pub(crate) fn annotated(object: &ManifestObject, live: Option<&DynamicObject>) -> Json {
     let mut json = object.json.clone();
     let Some(annotations) = live.and_then(|live| live.metadata.annotations.as_ref()) else { return json };
     if !annotations.contains_key(LAST_APPLIED) || !json["metadata"].is_object() {

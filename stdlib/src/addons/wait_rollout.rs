@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Class, Failure, WaitReason};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -18,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
 use crate::document::documents;
-use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready;
 use crate::health::rollout;
+use crate::health::unready_pod::find_unready;
 use crate::verb::{Problem, Result, needs, pending};
 use crate::{api, args, handle};
 
@@ -86,7 +86,7 @@ impl Action for WaitRollout {
             let since = if known.found == problem { known.since } else { now };
             let is_idle = u64::try_from(now - since).unwrap_or_default() >= IDLE_BEFORE_SEARCH.as_secs();
             let cause = if is_idle { cause().await } else { None };
-            let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
+            let reason = WaitReason::from(problem.as_str()).because(cause.unwrap_or_default());
             return Ok(pending(&handle(&problem, since), reason, POLL_INTERVAL));
         }
         let is_awaited = |pod: &Pod| {
@@ -145,7 +145,7 @@ pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<P
             && let Some(problem) = problem.unwrap_or_else(|failure| Some(failure.message))
         {
             let cause = find_unready(cx, &name.namespace, &selector, not_ready).await;
-            return Ok(Some(Reason::from(problem).because(cause.unwrap_or_default())));
+            return Ok(Some(WaitReason::from(problem).because(cause.unwrap_or_default())));
         }
     }
     Ok(None)
@@ -158,7 +158,7 @@ type Rollout = (Result<Option<String>>, LabelSelector);
 async fn read_rollout(
     kube: &kube::Client,
     name: &ObjectName,
-    left_out: &[String],
+    excluded: &[String],
 ) -> Result<Option<Rollout>> {
     Ok(match name.kind.as_str() {
         "Deployment" => {
@@ -166,8 +166,8 @@ async fn read_rollout(
             found.map(|found| (rollout::deployment(&found), found.spec.selector))
         }
         "DaemonSet" => read::<DaemonSet>(kube, name).await?.map(|found| {
-            let cause = rollout::held_up(&found, left_out);
-            let problem = rollout::daemon_set(&found, left_out.len()).map(|problem| cause.unwrap_or(problem));
+            let cause = rollout::held_up(&found, excluded);
+            let problem = rollout::daemon_set(&found, excluded.len()).map(|problem| cause.unwrap_or(problem));
             (Ok(problem), found.spec.selector)
         }),
         _ => {
@@ -177,7 +177,7 @@ async fn read_rollout(
     })
 }
 
-async fn read<K: api::Kind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>> {
+async fn read<K: api::ResourceKind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>> {
     api::find_in(&format!("read {}", name.title()), kube, &name.namespace, &name.name).await
 }
 

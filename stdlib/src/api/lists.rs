@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use kube::core::ObjectList;
 use serde::de::IgnoredAny;
 
-use super::{Kind, Listed, NOT_STATIC, PAGE, STATIC, SYSTEM, call, next_page, page, unreadable};
+use super::{Listed, NOT_STATIC, PAGE, ResourceKind, STATIC, SYSTEM, call, next_page, page, unreadable};
 use crate::verb::Result;
 
 /// The maximum size of a kept answer in bytes. Each thread keeps its own answers, and large clusters have very long ones.
@@ -44,13 +44,13 @@ pub(crate) async fn other_system_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod
 
 /// Lists the pods of a node.
 #[runtime::boxed]
-pub(crate) async fn pods_of(kube: &kube::Client, node: &str, source: Source) -> Result<Arc<Vec<Pod>>> {
+pub(crate) async fn pods_of(kube: &kube::Client, node: &str, source: ListSource) -> Result<Arc<Vec<Pod>>> {
     list_pods(kube, node, source, &PODS_OF_A_NODE).await
 }
 
 /// From where an apiserver reads a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum ListSource {
     /// The list is up to date.
     Etcd,
     /// The list may be slightly out of date. This is enough to see which pods are left, and it is cheap: before v1.31, any other
@@ -63,13 +63,13 @@ pub(crate) enum Source {
 pub(crate) async fn list_pods<T: Listed>(
     kube: &kube::Client,
     node: &str,
-    source: Source,
+    source: ListSource,
     last: &'static LocalKey<Last<T>>,
 ) -> Result<Arc<Vec<T>>> {
     let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let params = match source {
-        Source::Etcd => params.limit(PAGE),
-        Source::Cache => params.match_any(),
+        ListSource::Etcd => params.limit(PAGE),
+        ListSource::Cache => params.match_any(),
     };
     list_again::<Pod, _>(&format!("list the pods of {node}"), kube, None, params, last).await
 }
@@ -81,7 +81,7 @@ pub async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>> {
 }
 
 /// Lists the objects of the kind `K` that the parameters select, with the fields that `T` has. `last` is the place for the last answer.
-pub(crate) async fn list_again<K: Kind, T: Listed>(
+pub(crate) async fn list_again<K: ResourceKind, T: Listed>(
     what: &str,
     kube: &kube::Client,
     namespace: Option<&str>,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer};
 use super::{Last, PAGE, call, find, list_again, part};
 use crate::verb::Result;
 
-pub(crate) use engine::applications::NO_TRAFFIC;
+pub(crate) use engine::workloads::NO_TRAFFIC;
 
 /// The annotation with which Cluster Autoscaler keeps a node. kubernetes/autoscaler: cluster-autoscaler/FAQ.md
 pub(crate) const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";

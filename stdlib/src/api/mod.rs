@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{Class, Culprit, Failure};
+use engine::problem::{Class, Failure, RootCause};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -35,10 +35,10 @@ pub(crate) use self::fields::{
 };
 pub use self::fields::{budget_selector, full_name, is_ready, kubelet_version, label, name};
 pub use lists::daemon_sets;
-pub(crate) use lists::{Last, Source, list_again, list_pods, other_system_pods, pods_of, static_pods};
+pub(crate) use lists::{Last, ListSource, list_again, list_pods, other_system_pods, pods_of, static_pods};
 pub use live_node::{LiveNode, live_node};
 pub(crate) use live_node::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC, find_live_node, live_nodes};
-pub(crate) use pod::{Exit, PodObject};
+pub(crate) use pod::{ContainerExit, PodObject};
 pub use view::View;
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.
@@ -122,7 +122,7 @@ pub(crate) fn raw<T>(
 /// Returns the failure of a call that timed out.
 pub(crate) fn silent(what: &str) -> Failure {
     Failure::busy(format!("cannot {what}: the API server did not respond within {}s", TIMEOUT.as_secs()))
-        .blaming(Culprit::cluster())
+        .blaming(RootCause::cluster())
 }
 
 /// Converts an API error to a failure, with its class and a hint.
@@ -132,7 +132,7 @@ pub(crate) fn failure(what: &str, error: &kube::Error) -> Failure {
     // The node of the step is not at fault if the API does not answer, or refuses kup.
     match error {
         kube::Error::Api(status) if !waiting_helps && !matches!(status.code, 401 | 403) => failure,
-        _ => failure.blaming(Culprit { waiting_helps, ..Culprit::cluster() }),
+        _ => failure.blaming(RootCause { waiting_helps, ..RootCause::cluster() }),
     }
 }
 
@@ -287,12 +287,12 @@ pub trait Listed: Clone + DeserializeOwned {}
 impl<K: Clone + DeserializeOwned> Listed for K {}
 
 /// A kind of object that the client knows.
-pub trait Kind: Resource<DynamicType = ()> + Listed {}
+pub trait ResourceKind: Resource<DynamicType = ()> + Listed {}
 
-impl<K: Resource<DynamicType = ()> + Listed> Kind for K {}
+impl<K: Resource<DynamicType = ()> + Listed> ResourceKind for K {}
 
 /// Reads an object in a namespace. Returns `None` if it does not exist.
-pub async fn find_in<K: Kind>(
+pub async fn find_in<K: ResourceKind>(
     what: &str,
     kube: &kube::Client,
     namespace: &str,
@@ -302,24 +302,24 @@ pub async fn find_in<K: Kind>(
 }
 
 /// Lists all objects of a kind.
-pub async fn all<K: Kind>(what: &str, kube: &kube::Client) -> Result<Vec<K>> {
+pub async fn all<K: ResourceKind>(what: &str, kube: &kube::Client) -> Result<Vec<K>> {
     list(what, &Api::all(kube.clone()), ListParams::default()).await
 }
 
 /// Calls `each` for all objects of a kind. Only one page of them is in memory. `what` is for errors that start with "cannot ...".
-pub async fn each<K: Kind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<()> {
+pub async fn each<K: ResourceKind>(what: &str, kube: &kube::Client, each: impl FnMut(K)) -> Result<()> {
     pages(what, &Api::<K>::all(kube.clone()), ListParams::default(), each).await
 }
 
 /// Lists all objects of the kind `K`, with the fields that `T` has. The parser of a whole kind takes long to compile.
-pub(crate) async fn parts<K: Kind, T: Listed>(what: &str, kube: &kube::Client) -> Result<Vec<T>> {
+pub(crate) async fn parts<K: ResourceKind, T: Listed>(what: &str, kube: &kube::Client) -> Result<Vec<T>> {
     let mut items = Vec::new();
     pages(what, &Api::<K>::all(kube.clone()), ListParams::default(), |item| items.push(item)).await?;
     Ok(items)
 }
 
 /// Reads some fields of an object: those of `T`. The others are not parsed, and they are often the longest ones.
-pub(crate) async fn part<K: Kind, T: DeserializeOwned>(
+pub(crate) async fn part<K: ResourceKind, T: DeserializeOwned>(
     kube: &kube::Client,
     namespace: Option<&str>,
     name: &str,
@@ -403,7 +403,7 @@ pub(crate) async fn patch_node(kube: &kube::Client, name: &str, patch: &Json) ->
 }
 
 /// The response of `/readyz`.
-pub(crate) struct Readiness {
+pub(crate) struct ReadyzResponse {
     /// Whether the API is ready. It is `true` for status 200, and also if this user may not read `/readyz`.
     pub(crate) ok: bool,
     /// The checks that failed, or else the status code.
@@ -413,7 +413,7 @@ pub(crate) struct Readiness {
 }
 
 /// Asks the API whether it is ready. Any apiserver may answer.
-pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
+pub(crate) async fn readyz(kube: &kube::Client) -> Result<ReadyzResponse> {
     const WHAT: &str = "check API server readiness";
     let request = http::Request::get("/readyz?verbose")
         .body(Body::empty())
@@ -430,7 +430,7 @@ pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
         let failed: Vec<&str> =
             body.lines().filter_map(|line| line.strip_prefix("[-]")?.split_whitespace().next()).collect();
         let text = if failed.is_empty() { format!("HTTP {code}") } else { failed.join(", ") };
-        Ok(Readiness { ok, text, date })
+        Ok(ReadyzResponse { ok, text, date })
     })
     .await
 }

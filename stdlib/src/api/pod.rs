@@ -35,7 +35,7 @@ pub(crate) struct PodObject<'a> {
 
 /// The last exit of one of a pod's containers. Times are in seconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Exit {
+pub(crate) struct ContainerExit {
     pub(crate) at: i64,
     /// How often this container has exited.
     pub(crate) count: u32,
@@ -47,7 +47,7 @@ pub(crate) struct Exit {
     pub(crate) text: String,
 }
 
-impl Exit {
+impl ContainerExit {
     /// Returns the kubelet's restart count, which grows only when the container runs again.
     pub(crate) fn restarts(&self) -> u32 {
         self.count.saturating_sub(u32::from(self.running_since.is_none()))
@@ -55,7 +55,7 @@ impl Exit {
 }
 
 impl PodObject<'_> {
-    pub(crate) fn last_exit(&self) -> Option<Exit> {
+    pub(crate) fn last_exit(&self) -> Option<ContainerExit> {
         let mut containers = self.status.container_statuses.items_with("terminated");
         // Sidecars are init containers that do not complete.
         let init = self.status.init_container_statuses.items_with("terminated");
@@ -63,11 +63,11 @@ impl PodObject<'_> {
 
         let exit = containers.iter().filter_map(exit_of).max_by_key(|exit| exit.at)?;
         let created: Json = self.metadata.creation_timestamp.parse().unwrap_or_default();
-        Some(Exit { pod_created: seconds(&created).unwrap_or(0), ..exit })
+        Some(ContainerExit { pod_created: seconds(&created).unwrap_or(0), ..exit })
     }
 }
 
-fn exit_of(container: &Json) -> Option<Exit> {
+fn exit_of(container: &Json) -> Option<ContainerExit> {
     let state = &container["state"];
     let end = state.get("terminated").unwrap_or(&container["lastState"]["terminated"]);
     let at = seconds(&end["finishedAt"])?;
@@ -90,7 +90,7 @@ fn exit_of(container: &Json) -> Option<Exit> {
         _ if end["exitCode"] == 0 => ExitKind::Success,
         _ => ExitKind::Error,
     };
-    Some(Exit { at, count, uptime, running_since, pod_created: 0, kind, text })
+    Some(ContainerExit { at, count, uptime, running_since, pod_created: 0, kind, text })
 }
 
 fn seconds(time: &Json) -> Option<i64> {

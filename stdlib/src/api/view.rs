@@ -195,7 +195,7 @@ fn response(status: StatusCode, text: &str) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{self, Source};
+    use crate::api::{self, ListSource};
     use crate::testing::Cluster;
     use crate::testing::fixture::Fixture;
     use crate::verb::Result;
@@ -213,7 +213,7 @@ mod tests {
     }
 
     async fn pods_of(view: &View, node: &str) -> Result<Vec<String>> {
-        let pods = api::pods_of(&api::client(view.ports())?, node, Source::Etcd).await?;
+        let pods = api::pods_of(&api::client(view.ports())?, node, ListSource::Etcd).await?;
         Ok(pods.iter().map(|pod| api::name(&pod.metadata).to_string()).collect())
     }
 

@@ -14,7 +14,7 @@ use crate::binaries::load_balancer;
 use crate::components::component::{health_problem, named, path_of, state};
 use crate::host::binary::version_of;
 use crate::host::unit_log::with_journal;
-use crate::host::{Host, failure, freshness, systemd};
+use crate::host::{Host, failure, needs_restart, systemd};
 use crate::verb::{Result, needs, next_poll, number, pending, read_number};
 
 /// How often the component is polled.
@@ -34,7 +34,7 @@ impl Action for RestartComponent {
         let state = state(&host, name).await.map_err(|error| failure::shell(&error))?;
         // After a crash of kup, the port can still be closed. The next server must not restart then.
         if state.is_active() && state.current && !load_balancer::is_away(cx, &host, name).await? {
-            return freshness::check(
+            return needs_restart::check(
                 cx,
                 &host,
                 host.unit(name),

@@ -21,10 +21,10 @@ pub(crate) const PREFIX: &str = "pending-";
 /// The driver parses the record, because kup 0.7.0 stored a bare run ID.
 type OnLease<'k> = lease::Record<'k, str>;
 
-pub(crate) struct Records;
+pub(crate) struct PendingRecords;
 
 #[async_trait]
-impl PendingChanges for Records {
+impl PendingChanges for PendingRecords {
     async fn read(&self, change: PendingChange<'_>) -> Result<Option<String>> {
         let ports = &change.session.ports;
         match (change.host, &ports.kube) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Failure, Reason};
+use engine::problem::{Failure, WaitReason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Output;
 
@@ -55,16 +55,16 @@ impl Action for WaitUntil {
 }
 
 /// Returns what the step waits for, and how the last attempt ended.
-fn reason(output: &Output) -> Reason {
+fn reason(output: &Output) -> WaitReason {
     let said = failure::tail(&failure::said(output));
     let last: String = said.lines().last().unwrap_or_default().trim().chars().take(LONGEST_OUTPUT).collect();
     let colon = if last.is_empty() { "" } else { ": " };
-    Reason::from(WANTED).because(format!("exit code {}{colon}{last}", output.code))
+    WaitReason::from(WANTED).because(format!("exit code {}{colon}{last}", output.code))
 }
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Culprit;
+    use engine::problem::RootCause;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -98,12 +98,12 @@ mod tests {
             .ends(ASKS, 127, "", "sh: 1: state: not found\n");
         let cx = step(&fixture, 1_000);
         for wanted in [
-            Reason::from("exit code 0").because("exit code 1: CREATING"),
-            Reason::from("exit code 0").because("exit code 3"),
-            Reason::from("waiting for n1 to respond")
+            WaitReason::from("exit code 0").because("exit code 1: CREATING"),
+            WaitReason::from("exit code 0").because("exit code 3"),
+            WaitReason::from("waiting for n1 to respond")
                 .awaiting(engine::problem::Awaited::Host)
-                .blaming(Culprit::node("n1").down()),
-            Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
+                .blaming(RootCause::node("n1").down()),
+            WaitReason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
         ] {
             let progress = WaitUntil.poll(&cx, &Value::None).await;
             assert_eq!(progress, Ok(pending(&Value::None, wanted, Duration::from_secs(1))));

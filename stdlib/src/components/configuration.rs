@@ -26,7 +26,7 @@ use crate::verb::Result;
 pub(crate) const REFLECTED: &str = "kup.dev/reflected";
 
 /// The annotation with the run that keeps a way back open.
-const WAY_BACK: &str = "kup.dev/way-back";
+const ROLLBACK_WINDOW: &str = "kup.dev/way-back";
 
 /// A configuration that kubeadm stores in the cluster.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(crate) struct StoredConfiguration {
     /// The configuration that the nodes used before kup changed it; `None` if kup never changed it.
     pub(crate) annotation: Option<String>,
     /// The run that keeps a way back open, if there is one.
-    pub(crate) way_back: Option<String>,
+    pub(crate) rollback_window: Option<String>,
 }
 
 /// Identifies the content of a configuration by two hashes. The local etcd has a separate hash,
@@ -91,7 +91,7 @@ impl ConfigurationKind {
         let Some(map) = api::find(&what, self.maps(kube).get(self.map)).await? else { return Ok(None) };
         let annotated = |key: &str| api::annotation(&map.metadata, key).map(str::to_string);
         let annotation = annotated(REFLECTED);
-        let way_back = annotated(WAY_BACK);
+        let rollback_window = annotated(ROLLBACK_WINDOW);
         let text = map.data.unwrap_or_default().remove(self.key).unwrap_or_default();
         let documents = document::configuration(&text).unwrap_or_default();
         let Some(value) = documents.into_iter().find(|document| document["kind"] == self.name) else {
@@ -99,7 +99,7 @@ impl ConfigurationKind {
             let hint = format!("check `kubectl -n kube-system get configmap {} -o yaml`", self.map);
             return Err(Failure::last(text).with_hint(hint));
         };
-        Ok(Some(StoredConfiguration { text, value: Json::clone(&value), annotation, way_back }))
+        Ok(Some(StoredConfiguration { text, value: Json::clone(&value), annotation, rollback_window }))
     }
 
     /// Replaces the configuration and the annotation, but nothing else in the ConfigMap.
@@ -114,8 +114,8 @@ impl ConfigurationKind {
     }
 
     /// Records which run keeps a way back open, or that there is none.
-    pub(crate) async fn set_way_back(&self, kube: &kube::Client, run: Option<&str>) -> Result<()> {
-        self.patch(kube, json!({ "metadata": { "annotations": { WAY_BACK: run } } })).await
+    pub(crate) async fn set_rollback_window(&self, kube: &kube::Client, run: Option<&str>) -> Result<()> {
+        self.patch(kube, json!({ "metadata": { "annotations": { ROLLBACK_WINDOW: run } } })).await
     }
 
     async fn patch(&self, kube: &kube::Client, patch: Json) -> Result<()> {
@@ -243,7 +243,7 @@ mod tests {
 
     fn kept(text: &str) -> StoredConfiguration {
         let value = document::documents(text).unwrap().remove(0);
-        StoredConfiguration { text: text.to_string(), value, annotation: None, way_back: None }
+        StoredConfiguration { text: text.to_string(), value, annotation: None, rollback_window: None }
     }
 
     #[test]

@@ -13,10 +13,10 @@ use super::releases::is_older;
 use crate::api;
 use crate::checks::Findings;
 use crate::finding::RUNTIME;
-use crate::host::facts::{self, Facts};
+use crate::host::facts::{self, HostFacts};
 use crate::host::runtimes::{CONTAINERD, Runtime};
+use crate::pod_owner::Workload;
 use crate::verb::{Result, first_of};
-use crate::workload::Workload;
 
 const REGISTRIES: &str = "/etc/containers/registries.conf";
 const MORE_REGISTRIES: &str = "/etc/containers/registries.conf.d";
@@ -52,7 +52,7 @@ impl ChangedDefault {
             facts::folder(MORE_REGISTRIES),
             facts::folder(&runtime.configuration),
         ];
-        let facts = Facts::read(cx, node, queries).await?;
+        let facts = HostFacts::read(cx, node, queries).await?;
         let mut files = vec![facts.of(REGISTRIES).to_string()];
         for folder in [MORE_REGISTRIES, &runtime.configuration] {
             files.extend(
@@ -129,7 +129,7 @@ pub(super) async fn warn(cx: &Context, defaults: &[ChangedDefault], findings: &m
         for (default, workloads) in defaults.iter().zip(&mut affected) {
             let is_spared = is_system && *default == ChangedDefault::IoUring;
             if !is_spared && pod.spec.as_ref().is_some_and(|spec| default.affects(spec)) {
-                workloads.insert(Workload::of(&pod.metadata).application());
+                workloads.insert(Workload::of(&pod.metadata).name_in_plan());
             }
         }
     };

@@ -9,7 +9,7 @@ use super::cgroup_driver;
 use super::releases::is_older;
 use crate::checks::Findings;
 use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, HostFacts, Query};
 use crate::host::runtimes::{BrokenSetting, CONTAINERD, Runtime, TABLE};
 use crate::host::{Host, binary, failure, rancher, systemd};
 use crate::verb::Result;
@@ -62,14 +62,14 @@ pub(super) fn file_in(shown: &str) -> &str {
 }
 
 /// Returns the text of the usual configuration file. Returns `None` unless the node has a containerd that reads it.
-pub(super) fn usual_text(facts: &Facts) -> Option<&str> {
+pub(super) fn usual_text(facts: &HostFacts) -> Option<&str> {
     let is_containerd = Runtime::of(&facts.node).is_some_and(|runtime| runtime.name == CONTAINERD);
     let is_own = is_containerd && rancher::distribution(&facts.node).is_none();
     (is_own && file_in(facts.of(START)) == usual_file()).then(|| facts.of(usual_file()))
 }
 
 /// Reports a configuration with which containerd does not start, or has no CRI.
-pub(crate) fn check_start(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn check_start(facts: &HostFacts, findings: &mut Findings) {
     let Some(text) = usual_text(facts) else { return };
     let node = &facts.node.name;
     let file = usual_file();
@@ -108,7 +108,7 @@ pub(super) async fn check_upgrade(
 ) -> Result<Findings> {
     let mut all = queries(node);
     all.push((DEPRECATIONS.to_string(), format!("{DEPRECATIONS} --format json || echo {NO_LIST}")));
-    let facts = Facts::read(cx, node, all).await?;
+    let facts = HostFacts::read(cx, node, all).await?;
     let mut findings = Findings::default();
 
     let configuration: Json = toml::from_str(usual_text(&facts).unwrap_or_default()).unwrap_or_default();

@@ -6,7 +6,7 @@ use engine::problem::{Advice, Failure, Finding, Remedy};
 
 use crate::checks::Findings;
 use crate::host::failure;
-use crate::host::runtimes::{self, Need, Runtime, Step, TABLE, Upgrade, Weight};
+use crate::host::runtimes::{self, AgeSeverity, Need, Runtime, RuntimeHop, TABLE, UpgradeRule};
 use crate::release::{Dated, numbers};
 use crate::verb::Result;
 
@@ -49,7 +49,7 @@ impl Goal {
     pub(super) fn among(runtime: &Runtime, now: &str, to: Minor, offered: &[String]) -> Option<Goal> {
         let fit = |release: &str| {
             unmet_need(&runtime.name, release, to, None)
-                .map_or((true, Weight::Note), |need| (false, need.weight))
+                .map_or((true, AgeSeverity::Note), |need| (false, need.weight))
         };
         let rank = |release: &&String| {
             let is_known = step_to(&runtime.name, release).is_some();
@@ -60,7 +60,7 @@ impl Goal {
         match better.max_by_key(rank) {
             Some(best) => Some(Goal(best.clone())),
             // A recommendation of its makers does not block the upgrade.
-            None if fit(now).1 == Weight::Note => Some(Goal(now.to_string())),
+            None if fit(now).1 == AgeSeverity::Note => Some(Goal(now.to_string())),
             None => None,
         }
     }
@@ -110,7 +110,7 @@ pub(super) fn line_of(minor: Minor) -> Vec<u32> {
 }
 
 pub(super) fn follows_kubernetes(runtime: &Runtime) -> bool {
-    runtime.upgrade == Some(Upgrade::WithKubernetes)
+    runtime.upgrade == Some(UpgradeRule::WithKubernetes)
 }
 
 /// Returns whether a release is older than another one. A text without a release is not older.
@@ -120,7 +120,7 @@ pub(super) fn is_older(release: &str, than: &str) -> bool {
 }
 
 /// Returns the row of the table for the minor version of a release.
-pub(super) fn step_to(runtime: &str, release: &str) -> Option<&'static Step> {
+pub(super) fn step_to(runtime: &str, release: &str) -> Option<&'static RuntimeHop> {
     TABLE.step.iter().find(|step| step.runtime == runtime && line(&step.to) == line(release))
 }
 
@@ -161,12 +161,12 @@ fn unmet_need(runtime: &str, release: &str, to: Minor, kubelet: Option<Minor>) -
 }
 
 /// Returns why a release of a node's runtime does not fit a version of Kubernetes.
-pub(super) fn misfit(node: &Node, release: &str, to: Minor) -> Option<(Weight, String)> {
+pub(super) fn misfit(node: &Node, release: &str, to: Minor) -> Option<(AgeSeverity, String)> {
     let (name, _) = runtimes::reported(&node.runtime);
     let is_other_minor = line(release).len() == 2 && line(release) != line_of(to);
     if Runtime::of(node).is_some_and(follows_kubernetes) && is_other_minor {
         let text = format!("{name} {release}: {to} needs the matching {name} minor version");
-        return Some((Weight::Warning, text));
+        return Some((AgeSeverity::Warning, text));
     }
 
     let need = unmet_need(name, release, to, node.kubelet.as_ref().map(Version::minor))?;
@@ -174,12 +174,12 @@ pub(super) fn misfit(node: &Node, release: &str, to: Minor) -> Option<(Weight, S
 }
 
 /// Adds a finding with its weight.
-pub(super) fn report(weight: Weight, finding: Finding, findings: &mut Findings) {
+pub(super) fn report(weight: AgeSeverity, finding: Finding, findings: &mut Findings) {
     match weight {
-        Weight::Refuse => findings.refuse(finding),
-        Weight::Warning => findings.warn(finding),
-        Weight::Note if findings.notes.contains(&finding.text) => {}
-        Weight::Note => findings.note(finding.text),
+        AgeSeverity::Refuse => findings.refuse(finding),
+        AgeSeverity::Warning => findings.warn(finding),
+        AgeSeverity::Note if findings.notes.contains(&finding.text) => {}
+        AgeSeverity::Note => findings.note(finding.text),
     }
 }
 

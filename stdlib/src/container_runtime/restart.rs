@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, retried};
 
@@ -123,7 +123,7 @@ impl<'a> Unit<'a> {
         }
         if systemd::property(&shown, "ActiveState") != "active" {
             let text = format!("the {} service on {} is {}", self.name, host.name, systemd::state(&shown));
-            return Ok(Some(Reason::from(text).because(unit_log::last_error(host, self.name).await)));
+            return Ok(Some(WaitReason::from(text).because(unit_log::last_error(host, self.name).await)));
         }
 
         let Some(kube) = &cx.ports.kube else { return Ok(None) };
@@ -138,11 +138,11 @@ impl<'a> Unit<'a> {
         Ok(Some(format!("the kubelet still reports {}", failure::printable(&node.runtime)).into()))
     }
 
-    fn failure(&self, error: Reason) -> Failure {
+    fn failure(&self, error: WaitReason) -> Failure {
         let host = &self.host.name;
         Failure::last(format!("{} is not working on {host}", self.title()))
             .because(error)
             .with_hint(format!("see `journalctl -u {}` on {host}", self.name))
-            .blaming(Culprit::node(host).lasting())
+            .blaming(RootCause::node(host).lasting())
     }
 }

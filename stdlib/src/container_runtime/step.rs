@@ -14,7 +14,7 @@ use super::releases::{self, AUTO, Goal, SETTING, follows_kubernetes, is_supporte
 use crate::checks::Findings;
 use crate::finding::RUNTIME;
 use crate::host::Host;
-use crate::host::runtimes::{self, Weight};
+use crate::host::runtimes::{self, AgeSeverity};
 use crate::verb::Result;
 
 /// Returns the finding for a step that the makers of a runtime do not support. Its name is the same on all nodes with this step.
@@ -65,7 +65,7 @@ pub(crate) async fn check_without_upgrade(cx: &Context, nodes: &[&Node], to: Min
         };
         let mut finding = RUNTIME.on(&node.name, text);
 
-        if weight != Weight::Note {
+        if weight != AgeSeverity::Note {
             let kind = (node.os.as_str(), node.runtime.as_str());
             let advice = match known.get(&kind) {
                 Some(advice) => advice.clone(),

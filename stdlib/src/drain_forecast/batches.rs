@@ -1,23 +1,23 @@
-//! Finds the applications that stop only because several nodes are drained at the same time. No disruption budget protects them,
+//! Finds the workloads that stop only because several nodes are drained at the same time. No disruption budget protects them,
 //! and their pods have no other node.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use engine::problem::Finding;
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::AppId;
-use super::{DrainForecast, Shortage, Turn};
+use super::{AvailabilityChange, DrainForecast, ForecastShortage};
 use crate::finding::BATCH_TOO_LARGE;
 
 /// The time between two drains that run one after the other, in milliseconds. All pods have started by then.
 const APART: u64 = 24 * 3600 * 1000;
 
-/// Returns a finding for each application that stops only because several of its nodes are drained together,
+/// Returns a finding for each workload that stops only because several of its nodes are drained together,
 /// with the key of a drain at which it stops. `planned` is the forecast of `turns` for this cluster.
 pub(crate) fn stopped_by_batches(
-    cluster: &Cluster,
-    turns: &[Turn],
+    cluster: &ForecastCluster,
+    turns: &[AvailabilityChange],
     planned: &[DrainForecast],
 ) -> Vec<(String, Finding)> {
     let mut stopped = stopped(cluster, planned);
@@ -35,7 +35,7 @@ pub(crate) fn stopped_by_batches(
             continue;
         }
 
-        let Shortage { ready, wanted, .. } = short;
+        let ForecastShortage { ready, wanted, .. } = short;
         let majority = if *ready > 0 { " (less than a majority)" } else { "" };
         let text = format!(
             "{name} would have {ready} of {wanted} pods{majority}, because several of its nodes are drained together"
@@ -46,24 +46,24 @@ pub(crate) fn stopped_by_batches(
     findings
 }
 
-/// Returns the applications without a budget that stop until a node is back, each at its worst moment. One whose pods have an
+/// Returns the workloads without a budget that stop until a node is back, each at its worst moment. One whose pods have an
 /// identity, such as a database, usually needs a majority of them.
 fn stopped<'f>(
-    cluster: &Cluster,
+    cluster: &ForecastCluster,
     drains: &'f [DrainForecast],
-) -> BTreeMap<&'f str, (&'f DrainForecast, &'f Shortage)> {
+) -> BTreeMap<&'f str, (&'f DrainForecast, &'f ForecastShortage)> {
     let protected: HashSet<AppId> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
     let apps = cluster.all_apps().filter(|(id, app)| !protected.contains(id) && !app.is_job);
     let is_stateful: HashMap<&str, bool> =
         apps.map(|(_, app)| (app.name.as_str(), app.is_stateful)).collect();
 
-    let mut stopped: BTreeMap<&str, (&DrainForecast, &Shortage)> = BTreeMap::new();
+    let mut stopped: BTreeMap<&str, (&DrainForecast, &ForecastShortage)> = BTreeMap::new();
     for drain in drains {
         for short in drain.short.iter().filter(|short| !short.why.is_empty()) {
-            let Some(is_stateful) = is_stateful.get(short.application.as_str()) else { continue };
+            let Some(is_stateful) = is_stateful.get(short.workload.as_str()) else { continue };
             // One of two pods is the most that a drain can leave.
             if short.ready == 0 || (*is_stateful && short.wanted > 2 && 2 * short.ready <= short.wanted) {
-                let worst = stopped.entry(&short.application).or_insert((drain, short));
+                let worst = stopped.entry(&short.workload).or_insert((drain, short));
                 if short.ready < worst.1.ready {
                     *worst = (drain, short);
                 }
@@ -73,10 +73,10 @@ fn stopped<'f>(
     stopped
 }
 
-/// Returns whether several nodes are out of service at the same time whose pods of an application find no other node. Otherwise
-/// the application stops for another reason, for example because its pods start slowly.
-fn is_drained_together(application: &str, turns: &[Turn], planned: &[DrainForecast]) -> bool {
-    let is_meant = |short: &Shortage| short.application == application && !short.why.is_empty();
+/// Returns whether several nodes are out of service at the same time whose pods of a workload find no other node. Otherwise
+/// the workload stops for another reason, for example because its pods start slowly.
+fn is_drained_together(workload: &str, turns: &[AvailabilityChange], planned: &[DrainForecast]) -> bool {
+    let is_meant = |short: &ForecastShortage| short.workload == workload && !short.why.is_empty();
     let own = planned.iter().filter(|drain| !drain.leaves && drain.short.iter().any(is_meant));
     let own: HashSet<&str> = own.map(|drain| drain.node.as_str()).collect();
 
@@ -94,7 +94,7 @@ fn is_drained_together(application: &str, turns: &[Turn], planned: &[DrainForeca
 }
 
 /// Returns the same turns, but each node is back before the next one is drained.
-fn one_at_a_time(turns: &[Turn]) -> Vec<Turn> {
+fn one_at_a_time(turns: &[AvailabilityChange]) -> Vec<AvailabilityChange> {
     let mut drained: HashMap<&str, u64> = HashMap::new();
     let mut apart = Vec::new();
     for (place, turn) in (0..).zip(turns) {
@@ -102,7 +102,7 @@ fn one_at_a_time(turns: &[Turn]) -> Vec<Turn> {
             drained.insert(&turn.node, place);
         }
         let place = drained.get(turn.node.as_str()).copied().unwrap_or(place);
-        apart.push(Turn { at: place * APART, ..turn.clone() });
+        apart.push(AvailabilityChange { at: place * APART, ..turn.clone() });
     }
     apart.sort_by_key(|turn| turn.at);
     apart

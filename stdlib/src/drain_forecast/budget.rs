@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::{Advice, Reason, Remedy};
+use engine::problem::{Advice, Remedy, WaitReason};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -10,11 +10,11 @@ use serde_json::json;
 
 use super::ids::{AppId, BudgetId, PodId};
 use super::stranded::Stranded;
-use crate::applications::rules::{Pdb, PdbVerdict};
-use crate::scheduling::budget_operators::{self, Operator};
+use crate::scheduling::budget_operators::{self, PdbOperator};
 use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
 use crate::verb::count;
+use crate::workloads::rules::{Pdb, PdbVerdict};
 use crate::{api, health};
 
 /// The annotation of a budget with the number of times that its pods had to be counted again.
@@ -57,11 +57,11 @@ pub(super) struct BudgetState {
     /// Whether the disruption controller cannot count its pods. It then releases none.
     pub(super) is_uncounted: bool,
     /// The operator that manages it.
-    manager: Option<&'static Operator>,
+    manager: Option<&'static PdbOperator>,
     /// The name of this operator, or of another one that owns it.
     owner: Option<String>,
     /// The operator that manages it, if it lifts the budget during a drain.
-    pub(super) operator: Option<&'static Operator>,
+    pub(super) operator: Option<&'static PdbOperator>,
     pub(super) apps: BTreeSet<AppId>,
     pods: i32,
     /// Whether one of its pods has a controller.
@@ -72,7 +72,7 @@ pub(super) struct BudgetState {
     needed: i32,
     pub(super) healthy: i32,
     /// Why the first pod that is not Ready is not.
-    sick: Option<Reason>,
+    sick: Option<WaitReason>,
     pub(super) stranded: Stranded,
     /// The pods that have been failing for a long time before the run.
     pub(super) failing: Vec<PodId>,
@@ -114,9 +114,9 @@ impl BudgetState {
     }
 
     /// Calculates its numbers as the disruption controller does, after all pods have been added. `is_alone` means that none
-    /// of its applications has pods on two nodes. `webhooks` are the names of all webhooks, if kup may read them.
+    /// of its workloads has pods on two nodes. `webhooks` are the names of all webhooks, if kup may read them.
     pub(super) fn conclude(&mut self, is_alone: bool, webhooks: Option<&[String]>) {
-        let has_webhook = |operator: &Operator| {
+        let has_webhook = |operator: &PdbOperator| {
             operator.webhook.is_empty()
                 || webhooks.is_none_or(|all| all.iter().any(|name| name.contains(&operator.webhook)))
         };
@@ -242,7 +242,7 @@ impl BudgetState {
                 });
                 return format!("PDB {self} {why}{}", lacks.unwrap_or_default());
             }
-            (None, Some(why), _) => (count(needed, "pod"), Reason::from(why)),
+            (None, Some(why), _) => (count(needed, "pod"), WaitReason::from(why)),
             (None, None, Some(why)) if healthy == needed => {
                 (format!("all its {needed} healthy pods"), why.clone())
             }
@@ -252,7 +252,7 @@ impl BudgetState {
             (None, None, None) => return self.delay(),
         };
 
-        Reason::from(format!("PDB {self} needs {has}")).because(why).to_string()
+        WaitReason::from(format!("PDB {self} needs {has}")).because(why).to_string()
     }
 
     /// Adds the change that one drain needs to those of the others.

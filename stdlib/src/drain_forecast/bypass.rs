@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::{BudgetId, PodId};
 use super::timeline::{BlockedPods, Seen};
-use super::{DrainStep, Impact, Pace, Turn};
+use super::{AvailabilityChange, DrainStep, Impact, Pace};
 
 /// A PDB that does not protect its pods in a run.
 #[derive(Clone, Debug)]
@@ -18,9 +18,9 @@ pub struct Bypass {
     pub workloads: Vec<Impact>,
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns the existing PDBs that some drains bypass.
-    fn bypassed_by(&self, turns: &[Turn]) -> BTreeSet<BudgetId> {
+    fn bypassed_by(&self, turns: &[AvailabilityChange]) -> BTreeSet<BudgetId> {
         let lists = turns.iter().filter_map(|turn| turn.drain.as_ref()?.bypass_pdbs.as_ref());
         let names: BTreeSet<&String> = lists.flatten().collect();
         (0..self.budgets.len())
@@ -30,7 +30,7 @@ impl Cluster {
     }
 
     /// Applies kup's own rules to the workloads whose PDB some drains bypass.
-    pub(crate) fn expect_bypass(&mut self, turns: &[Turn]) {
+    pub(crate) fn expect_bypass(&mut self, turns: &[AvailabilityChange]) {
         for budget in self.bypassed_by(turns) {
             for app in &self.budgets[budget].apps {
                 self.apps[*app].is_bypassed = true;
@@ -45,12 +45,12 @@ impl Cluster {
         names.any(|name| *name == self.budgets[budget].to_string()).then_some(budget)
     }
 
-    pub(super) fn bypass_costs(&self, turns: &[Turn], impacts: &[Impact]) -> Vec<Bypass> {
+    pub(super) fn bypass_costs(&self, turns: &[AvailabilityChange], impacts: &[Impact]) -> Vec<Bypass> {
         let mut all = Vec::new();
         for id in self.bypassed_by(turns) {
             let budget = &self.budgets[id];
             let is_own =
-                |impact: &&Impact| budget.apps.iter().any(|app| self.apps[*app].name == impact.application);
+                |impact: &&Impact| budget.apps.iter().any(|app| self.apps[*app].name == impact.workload);
             all.push(Bypass {
                 budget: budget.to_string(),
                 operator: budget.operator.map(|operator| operator.name.to_string()),

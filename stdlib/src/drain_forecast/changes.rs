@@ -7,10 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::problem::{Advice, Finding, Remedy};
 
 use super::budget::{BudgetChange, BudgetState};
-use super::cluster::{Cluster, existing};
+use super::cluster::{ForecastCluster, existing};
 use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use super::timeline::{BlockedPods, NO_TARGET, Seen};
-use super::{Cause, DrainForecast, DrainStep, DrainVerdict, Obstacle, PlanForecast, Shortage, Turn};
+use super::{
+    AvailabilityChange, DelayCause, DrainForecast, DrainObstacle, DrainStep, DrainVerdict, ForecastShortage,
+    PlanForecast,
+};
 use crate::api;
 use crate::finding::NO_OTHER_NODE;
 use crate::scheduling::budgets::{allow_second_pod, commands, or_bypass};
@@ -28,16 +31,16 @@ const NO_CHANGE: &str = "changing the PDB does not help; move these pods manuall
 /// Some changes, and the run that follows from them.
 struct Trial {
     /// The cluster before the run, with the changed budgets.
-    cluster: Cluster,
-    turns: Vec<Turn>,
+    cluster: ForecastCluster,
+    turns: Vec<AvailabilityChange>,
     seen: Seen,
     /// The budgets that release their pods as they are, each with what helps instead of a change.
     freed: BTreeMap<Vec<BudgetId>, Advice>,
 }
 
-/// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which applications are short of pods
+/// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which workloads are short of pods
 /// then. `cluster` has the state before the first drain.
-pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
+pub(super) fn propose(cluster: &ForecastCluster, seen: &Seen) -> Vec<DrainForecast> {
     let mut drains = seen.drains.clone();
     if seen.blocked.is_empty() {
         return drains;
@@ -91,22 +94,26 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
 }
 
 /// Returns what a cause depends on, if it blocks a drain at every pace.
-pub(super) fn at_every_pace(cluster: &Cluster, cause: &Cause, all: &[&Seen]) -> Option<Obstacle> {
+pub(super) fn at_every_pace(
+    cluster: &ForecastCluster,
+    cause: &DelayCause,
+    all: &[&Seen],
+) -> Option<DrainObstacle> {
     let is_own = |pods: &&BlockedPods| {
         pods.budgets.iter().map(|id| cluster.budgets[*id].to_string()).eq(cause.budgets.iter().cloned())
     };
     let at_pace = |seen: &&Seen| match (&cause.pods[..], &cause.budgets[..]) {
         ([], _) => None,
         // Pods that the drain refuses, and virtual machines, do not depend on the pace.
-        (_, []) => Some(if *cause.fix == *NO_TARGET { Obstacle::Room } else { Obstacle::Spec }),
+        (_, []) => Some(if *cause.fix == *NO_TARGET { DrainObstacle::Room } else { DrainObstacle::Spec }),
         _ => seen.blocked.iter().filter(is_own).find_map(|pods| pods.obstacle),
     };
-    all.iter().map(at_pace).collect::<Option<Vec<Obstacle>>>()?.into_iter().max()
+    all.iter().map(at_pace).collect::<Option<Vec<DrainObstacle>>>()?.into_iter().max()
 }
 
 impl PlanForecast {
     /// Returns all that slows down or blocks the drains.
-    pub fn causes(&self) -> impl Iterator<Item = &Cause> {
+    pub fn causes(&self) -> impl Iterator<Item = &DelayCause> {
         self.drains.iter().flat_map(|drain| &drain.causes)
     }
 
@@ -123,7 +130,7 @@ impl PlanForecast {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first,
     /// each with the advice that leads to this. `surge` is the setting of the drains.
     pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeMap<String, Advice> {
@@ -131,7 +138,7 @@ impl Cluster {
         let mut turns = Vec::new();
         for node in nodes {
             for drain in [Some(drain.clone()), None] {
-                turns.push(Turn { at: 0, node: node.clone(), drain, is_new: false });
+                turns.push(AvailabilityChange { at: 0, node: node.clone(), drain, is_new: false });
             }
         }
 
@@ -155,7 +162,7 @@ impl Cluster {
         budgets.iter().flat_map(|budget| &self.budgets[*budget].apps).copied().collect()
     }
 
-    /// Returns the applications that only get a second pod with the setting `surge`.
+    /// Returns the workloads that only get a second pod with the setting `surge`.
     fn doubled_by_setting(&self) -> BTreeSet<AppId> {
         let pods = (0..self.pods.len()).map(PodId);
         let doubled = pods.filter(|pod| self.surges(*pod, true) && !self.surges(*pod, false));
@@ -164,7 +171,7 @@ impl Cluster {
 
     /// Returns how the Deployments of some budgets get a second pod. `all` are those of all budgets that need this.
     fn surge_advice(&self, budgets: &[BudgetId], all: &BTreeSet<AppId>) -> Advice {
-        // The setting leaves nothing behind in the cluster, but it must not double other applications.
+        // The setting leaves nothing behind in the cluster, but it must not double other workloads.
         let doubled = self.doubled_by_setting();
         if doubled.is_subset(all) {
             let question = "Start a surge pod before each eviction? Single-replica Deployments will briefly run two pods.";
@@ -181,7 +188,7 @@ impl Cluster {
 
 impl Trial {
     /// Returns the nodes that a person has cordoned to service, as far as this frees a budget. It comes first, because it
-    /// changes no application.
+    /// changes no workload.
     fn try_uncordon(&mut self) {
         let nodes = self.cluster.placement.nodes.values().enumerate();
         let cordoned = nodes.filter(|(_, node)| !node.comes_back && api::is_node_ready(&node.object));
@@ -209,7 +216,7 @@ impl Trial {
         }
     }
 
-    /// Gives Deployments a second pod if this frees their budgets. The application then loses no pod at all.
+    /// Gives Deployments a second pod if this frees their budgets. The workload then loses no pod at all.
     fn try_surge(&mut self) {
         let candidates = self.seen.blocked.iter().filter(|pods| pods.could_surge);
         let mut freed: BTreeSet<Vec<BudgetId>> = candidates.map(|pods| pods.budgets.clone()).collect();
@@ -254,12 +261,12 @@ impl Trial {
     }
 
     /// Describes some blocked pods with their fix. `leaves` says whether the plan deletes their node.
-    fn cause(&self, blocked: BlockedPods, leaves: bool) -> Cause {
+    fn cause(&self, blocked: BlockedPods, leaves: bool) -> DelayCause {
         let BlockedPods { drain, budgets, text, webhook, lacks_room, pods, .. } = blocked;
         let stranded = budgets.iter().find_map(|budget| self.cluster.budgets[*budget].stranded.advice());
         let mut then = Vec::new();
         let fix = if leaves && lacks_room {
-            // With a lower budget, the application would lose these pods for good.
+            // With a lower budget, the workload would lose these pods for good.
             ADD_NODES.into()
         } else if self.seen.blocked.iter().any(|other| other.budgets == budgets) {
             stranded.unwrap_or_else(|| NO_CHANGE.into())
@@ -272,7 +279,7 @@ impl Trial {
             fix(&self.cluster.budgets, &budgets, webhook.and_then(|name| self.cluster.webhook(&name)))
         };
         let budgets = budgets.iter().map(|budget| self.cluster.budgets[*budget].to_string()).collect();
-        Cause { text, pods, fix, budgets, then, stops: None }
+        DelayCause { text, pods, fix, budgets, then, stops: None }
     }
 
     fn is_changed(&self, budgets: &[BudgetId]) -> bool {
@@ -281,8 +288,8 @@ impl Trial {
 }
 
 /// Continues as if the webhooks answered that refuse the new pods of some budgets. A person must repair them in any case, because a
-/// change of these budgets would leave the applications without pods. Returns whether there are such webhooks.
-fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
+/// change of these budgets would leave the workloads without pods. Returns whether there are such webhooks.
+fn ignore_webhooks(cluster: &mut ForecastCluster, blocked: &[BlockedPods]) -> bool {
     let mut is_any = false;
     for BlockedPods { budgets, webhook, .. } in blocked {
         if let Some(webhook) = webhook {
@@ -296,15 +303,19 @@ fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
     is_any
 }
 
-/// Returns the applications of some budgets that are short of pods during a drain, or none if the budgets cannot be changed.
-fn shortages(cluster: &Cluster, budgets: &[BudgetId], drain: &DrainForecast) -> Vec<Shortage> {
+/// Returns the workloads of some budgets that are short of pods during a drain, or none if the budgets cannot be changed.
+fn shortages(
+    cluster: &ForecastCluster,
+    budgets: &[BudgetId],
+    drain: &DrainForecast,
+) -> Vec<ForecastShortage> {
     let budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &cluster.budgets[*budget]).collect();
     if budgets.iter().any(|budget| budget.obstacle().is_some()) {
         return Vec::new();
     }
     let apps = budgets.iter().flat_map(|budget| &budget.apps);
     let apps: BTreeSet<&str> = apps.map(|app| cluster.apps[*app].name.as_str()).collect();
-    drain.short.iter().filter(|short| apps.contains(short.application.as_str())).cloned().collect()
+    drain.short.iter().filter(|short| apps.contains(short.workload.as_str())).cloned().collect()
 }
 
 /// Deletes budgets until at most one selects each blocked pod, because the API evicts no pod with several budgets.

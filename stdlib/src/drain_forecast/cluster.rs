@@ -1,4 +1,4 @@
-//! The pods of a cluster with their budgets, nodes and applications. The state is built from the objects of the API, and changes
+//! The pods of a cluster with their budgets, nodes and workloads. The state is built from the objects of the API, and changes
 //! while the drains are forecast.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -11,19 +11,19 @@ use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ObjectMeta;
 
-use super::application::App;
 use super::budget::BudgetState;
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::placement::{Demand, Placement};
-use crate::applications::wait::startup_allowance;
-use crate::applications::{Controller, annotations};
-use crate::health::lost::Absence;
+use super::workload::App;
+use crate::health::lost_node::NodeAbsence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{DrainedPod, Migration};
+use crate::pod_owner::{Workload, has_equal_pods};
 use crate::scheduling::budget_index::BudgetIndex;
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
-use crate::workload::{Workload, has_equal_pods};
+use crate::workloads::wait::startup_allowance;
+use crate::workloads::{Controller, annotations};
 use crate::{api, health};
 
 /// The longest start of a pod that is believed, in seconds.
@@ -50,16 +50,16 @@ pub(super) struct Objects {
 
 /// A cluster whose drains can be forecast.
 #[derive(Clone, Default)]
-pub struct Cluster {
+pub struct ForecastCluster {
     pub(super) placement: Placement,
     pub(super) pods: Vec<PodState>,
     pub(super) budgets: Vec<BudgetState>,
     budget_index: BudgetIndex,
-    /// The applications by their namespace, their kind and their stable name.
+    /// The workloads by their namespace, their kind and their stable name.
     pub(super) apps: IndexMap<String, App>,
-    /// The application of each controller, by its UID.
+    /// The workload of each controller, by its UID.
     owners: HashMap<String, AppId>,
-    /// Whether the run waits for applications.
+    /// Whether the run waits for workloads.
     pub(super) waits: bool,
     pub(super) read_at: Duration,
     daemon_sets: BTreeSet<String>,
@@ -127,11 +127,11 @@ impl PodState {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Creates a cluster without pods.
-    pub(super) fn new(objects: Objects) -> Cluster {
+    pub(super) fn new(objects: Objects) -> ForecastCluster {
         let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at } = objects;
-        Cluster {
+        ForecastCluster {
             placement: Placement::new(nodes),
             daemon_sets,
             volumes,
@@ -140,7 +140,7 @@ impl Cluster {
             read_at,
             budget_index: BudgetIndex::new(&budgets),
             budgets: budgets.into_iter().map(BudgetState::new).collect(),
-            ..Cluster::default()
+            ..ForecastCluster::default()
         }
     }
 
@@ -160,12 +160,12 @@ impl Cluster {
         let is_young = !api::is_ready(pod) && node.is_some_and(|node| self.is_still_starting(pod, node));
         let is_ready = api::is_ready(pod) || is_young;
 
-        // Count it for its application and its budgets. No budget counts a pod that is ending.
+        // Count it for its workload and its budgets. No budget counts a pod that is ending.
         let app = self.app(&pod.metadata, drained);
         let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
         for budget in &budgets {
             let absence =
-                node.and_then(|node| Absence::of_node(&self.placement.nodes[node].object, self.read_at));
+                node.and_then(|node| NodeAbsence::of_node(&self.placement.nodes[node].object, self.read_at));
             self.budgets[*budget].stranded.add(pod, absence, self.apps[app].is_stateful);
         }
         if is_ending {
@@ -244,7 +244,7 @@ impl Cluster {
             && api::is_node_ready(&self.placement.nodes[node].object)
     }
 
-    /// Adds what a pod shows about its application.
+    /// Adds what a pod shows about its workload.
     fn describe_app(&mut self, app: AppId, pod: &Pod, spec: &PodSpec, has_budget: bool) {
         let owner = api::controller(&pod.metadata);
         let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
@@ -259,7 +259,7 @@ impl Cluster {
             !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
     }
 
-    /// Returns the labels of a pod, and the budgets that select them. They are often those of the application's last pod.
+    /// Returns the labels of a pod, and the budgets that select them. They are often those of the workload's last pod.
     fn selection(&mut self, app: AppId, namespace: &str, metadata: &ObjectMeta) -> (Labels, Vec<BudgetId>) {
         let none = BTreeMap::new();
         let labels = metadata.labels.as_ref().unwrap_or(&none);
@@ -275,7 +275,7 @@ impl Cluster {
         last.get_or_insert_with(select).clone()
     }
 
-    /// Marks the applications whose pods one of these Services selects.
+    /// Marks the workloads whose pods one of these Services selects.
     pub(super) fn note_balancers(&mut self, services: &[serde_json::Value]) {
         let mut selectors: HashMap<&str, Vec<_>> = HashMap::new();
         for service in services {
@@ -305,7 +305,7 @@ impl Cluster {
             || labels.any(|labels| labels.contains_key("karpenter.sh/nodepool"))
     }
 
-    /// Returns all applications with their places.
+    /// Returns all workloads with their places.
     pub(super) fn all_apps(&self) -> impl Iterator<Item = (AppId, &App)> {
         self.apps.values().enumerate().map(|(place, app)| (AppId(place), app))
     }
@@ -316,9 +316,9 @@ impl Cluster {
         self.placement.nodes[node].pods.iter().filter(|pod| !self.pods[**pod].stays).count()
     }
 
-    /// Returns the application of a pod, and adds it if it is new.
+    /// Returns the workload of a pod, and adds it if it is new.
     fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> AppId {
-        // A known owner gives the application at once. But the static pods of a node have the same owner, and a replaced pod can
+        // A known owner gives the workload at once. But the static pods of a node have the same owner, and a replaced pod can
         // still have its ReplicaSet.
         let has_own_owner = !pod.is_static && pod.replaced.is_none();
         let owner = if has_own_owner { pod.owner.as_ref() } else { None };
@@ -331,14 +331,14 @@ impl Cluster {
         let entry = self.apps.entry(format!("{namespace}/{kind}/{stable_name}"));
         let index = AppId(entry.index());
         let app = entry.or_insert_with(|| App {
-            name: workload.application(),
+            name: workload.name_in_plan(),
             workload: workload.to_string(),
             is_job: kind == "Job",
             is_stateful: kind != "Pod" && !has_equal_pods(kind),
             ..App::default()
         });
 
-        // An older kup has named the application after the owner or the pod.
+        // An older kup has named the workload after the owner or the pod.
         let own_name = owner.map_or(&pod.target.name, |owner| &owner.name);
         if kind != "Deployment" && own_name != stable_name {
             app.former_names.push(format!("{namespace}/{own_name}"));
@@ -349,9 +349,9 @@ impl Cluster {
         index
     }
 
-    /// Returns the names that kup 0.4.0 had for the pods of an application: those of their Jobs, or their own.
-    pub fn former_names(&self, application: &str) -> Vec<&str> {
-        let own = self.apps.values().filter(|app| app.name == application);
+    /// Returns the names that kup 0.4.0 had for the pods of a workload: those of their Jobs, or their own.
+    pub fn former_names(&self, workload: &str) -> Vec<&str> {
+        let own = self.apps.values().filter(|app| app.name == workload);
         own.flat_map(|app| &app.former_names).map(String::as_str).collect()
     }
 
@@ -364,14 +364,14 @@ impl Cluster {
             app.is_apart = self.placement.keeps_apart(&pod.demand, pod.node);
         }
 
-        // Only now do the pods use the resources of their nodes, and count for their applications and budgets.
+        // Only now do the pods use the resources of their nodes, and count for their workloads and budgets.
         for pod in (0..self.pods.len()).map(PodId) {
             if let Some(node) = self.pods[pod].node.take() {
                 self.join(pod, node);
             }
         }
 
-        // A pod that waits for a node will be Ready there if others of its application are.
+        // A pod that waits for a node will be Ready there if others of its workload are.
         for pod in self.pods.iter_mut().filter(|pod| pod.node.is_none()) {
             pod.is_ready = pod.is_replaced && self.apps[pod.app].ready > 0;
         }
@@ -401,7 +401,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the forecast wait for applications if `waits`, as a run with `health=wait` does. `controllers` has the Deployments and
+    /// Lets the forecast wait for workloads if `waits`, as a run with `health=wait` does. `controllers` has the Deployments and
     /// StatefulSets by `NAMESPACE/KIND/NAME`.
     pub(super) fn expect_waits(&mut self, waits: bool, mut controllers: HashMap<String, Controller>) {
         self.waits = waits;
@@ -422,7 +422,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the forecast wait for no application whose pods are all on nodes with `health=warn`.
+    /// Lets the forecast wait for no workload whose pods are all on nodes with `health=warn`.
     pub(super) fn expect_waits_only(&mut self, waits_at: impl Fn(&str) -> bool) {
         let mut is_awaited: BTreeMap<AppId, bool> = BTreeMap::new();
         for pod in &self.pods {
@@ -446,7 +446,7 @@ impl Cluster {
         accepted
     }
 
-    /// Counts the ready pods of each application among some pods.
+    /// Counts the ready pods of each workload among some pods.
     pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = PodId>) -> BTreeMap<AppId, usize> {
         let mut counts = BTreeMap::new();
         for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
@@ -479,7 +479,7 @@ impl Cluster {
         }
     }
 
-    /// Changes how many Ready pods its application and its budgets have, if it is Ready.
+    /// Changes how many Ready pods its workload and its budgets have, if it is Ready.
     fn count(&mut self, id: PodId, change: i32) {
         let pod = &self.pods[id];
         if pod.is_healthy() {

@@ -1,7 +1,7 @@
 //! The forecast keeps its objects in lists, and refers to them by their places. Each kind of place has its own type, so that the
 //! compiler refuses a node where a pod is meant.
 
-/// The place of an application in the cluster.
+/// The place of a workload in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct AppId(pub(super) usize);
 

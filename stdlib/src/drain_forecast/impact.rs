@@ -1,19 +1,20 @@
-//! The impact of a run on each application: how few ready pods it has, when, and for how long.
+//! The impact of a run on each workload: how few ready pods it has, when, and for how long.
 
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::application::App;
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::AppId;
 use super::timeline::Seen;
+use super::workload::App;
 
-/// The worst moment of an application in a run without faults.
+/// The worst moment of a workload in a run without faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Impact {
     /// The namespace and the name of the workload.
-    pub application: String,
+    #[serde(rename = "application")]
+    pub workload: String,
     /// How many ready pods it has before the run.
     pub before: usize,
     /// The lowest number of ready pods that kup expects.
@@ -46,8 +47,8 @@ impl App {
     }
 }
 
-impl Cluster {
-    /// Returns how many ready pods each application keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
+impl ForecastCluster {
+    /// Returns how many ready pods each workload keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
     pub(super) fn floors(&self) -> Vec<usize> {
         let of_rounds =
             |app: &App| if app.is_awaited && app.need > 1 { app.counts().floor() as usize } else { 0 };
@@ -64,8 +65,8 @@ impl Cluster {
     }
 }
 
-/// Returns the applications that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
-pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
+/// Returns the workloads that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
+pub(super) fn of_all(cluster: &ForecastCluster, all: &[&Seen]) -> Vec<Impact> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
     let mut found: Vec<Impact> = Vec::new();
@@ -79,9 +80,15 @@ pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
     found
 }
 
-/// Returns the impact on one application, if it loses pods. `nodes` is the most nodes that are drained at the same time.
+/// Returns the impact on one workload, if it loses pods. `nodes` is the most nodes that are drained at the same time.
 /// `all` has a timeline for each pace, the usual one first. `floor` is how many ready pods it keeps as long as new ones find nodes.
-fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: usize) -> Option<Impact> {
+fn of_one(
+    cluster: &ForecastCluster,
+    index: AppId,
+    all: &[&Seen],
+    floor: usize,
+    nodes: usize,
+) -> Option<Impact> {
     let app = &cluster.apps[index];
     let at_each_pace = all.iter().map(|seen| &seen.apps[index]);
     let usual = at_each_pace.clone().find(|seen| seen.first.is_some())?;
@@ -103,7 +110,7 @@ fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: u
     let at_best = if highest < floor { highest } else { highest.max(after_certain_loss) };
 
     Some(Impact {
-        application: app.name.clone(),
+        workload: app.name.clone(),
         before: app.need,
         lowest: usual.lowest,
         at_worst,

@@ -7,7 +7,6 @@
 //!   by_provider.rs   The same for nodes that a provider replaces.
 //! ```
 
-mod application;
 mod batches;
 mod budget;
 mod budget_outlook;
@@ -15,28 +14,29 @@ mod by_provider;
 mod bypass;
 mod changes;
 mod cluster;
-mod dangers;
-mod doubts;
+mod data_loss;
+mod duration_range;
 mod ids;
 mod impact;
 mod later_pods;
-mod losses;
 mod order;
 mod owners;
-mod pace;
 mod placement;
+mod predicted_stops;
 mod preemption;
+mod stop_certainty;
 mod stranded;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod warnings;
+mod workload;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -52,41 +52,41 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use self::cluster::Objects;
+use self::data_loss::PlannedLosses;
 use self::ids::{AppId, DrainId, index};
-use self::losses::PlannedLosses;
 use crate::api;
-use crate::applications::Controller;
-use crate::applications::gates::Found;
-use crate::applications::pre_cordon::node_labels::has_autoscaler_status;
 use crate::args::{DrainArgs, Permission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::scheduling::{balancers, budget_operators};
 use crate::verb::{Result, count};
+use crate::workloads::Controller;
+use crate::workloads::gates::GateMatches;
+use crate::workloads::pre_cordon::node_labels::has_autoscaler_status;
 
 pub(crate) use self::batches::stopped_by_batches;
 pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};
-pub use self::by_provider::{Provider, Replacement};
+pub use self::by_provider::{ProviderDefaults, ReplacedNodes};
 pub use self::bypass::Bypass;
-pub use self::cluster::Cluster;
-pub use self::dangers::{Danger, DangerKind};
-pub use self::doubts::{Obstacle, is_repair};
+pub use self::cluster::ForecastCluster;
+pub use self::duration_range::Pace;
 pub use self::impact::Impact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
-pub use self::pace::Pace;
+pub use self::predicted_stops::{Danger, DangerKind};
 pub(crate) use self::preemption::foresee as foresee_preemptions;
+pub use self::stop_certainty::{DrainObstacle, is_repair};
 pub use self::timeline::{Seen, Timeline};
+pub use crate::node::drain::data_loss::{Loss, LossDecision, LossKind, Losses, is_refusal};
 pub use crate::node::drain::filters::allow_emptydir;
-pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
 pub use crate::scheduling::budget_index::BudgetIndex;
 pub use crate::scheduling::budgets::for_the_run;
 pub use crate::scheduling::volumes::Volumes;
 
 /// A change of a node's availability: it is drained, or it returns to service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct AvailabilityChange {
     /// The time since the start of the run, in milliseconds. A drain begins later if the nodes that return before it need longer.
     pub at: u64,
     /// The name of the node.
@@ -130,7 +130,7 @@ impl DrainStep {
             step: step.key.clone(),
             emptydir: drain.emptydir == Permission::Delete,
             unmanaged: drain.unmanaged == Permission::Delete,
-            has_rounds: step.kind == Kind::Drain,
+            has_rounds: step.kind == VerbKind::Drain,
             orders_injectors: drain.orders_injectors,
             surge: drain.surge,
             grace: drain.grace_seconds(),
@@ -145,16 +145,16 @@ impl DrainStep {
 #[derive(Clone, Default)]
 pub struct PlanForecast {
     /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
-    pub cluster: Option<Arc<Cluster>>,
+    pub cluster: Option<Arc<ForecastCluster>>,
     /// The nodes that a provider drains and replaces, if kup drains none itself.
-    pub replacement: Option<Replacement>,
-    /// The applications that lose pods: those behind a load balancer first, and then the worst one.
-    pub applications: Vec<Impact>,
+    pub replacement: Option<ReplacedNodes>,
+    /// The workloads that lose pods: those behind a load balancer first, and then the worst one.
+    pub workloads: Vec<Impact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
     pub surged: Vec<String>,
     /// The PDBs in `bypass_pdbs`, with the cost.
     pub bypassed: Vec<Bypass>,
-    /// The applications with a pod that is still starting. The forecast assumes that it becomes Ready.
+    /// The workloads with a pod that is still starting. The forecast assumes that it becomes Ready.
     pub starting: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
     pub dangers: Vec<Danger>,
@@ -164,9 +164,9 @@ pub struct PlanForecast {
     pub drains: Vec<DrainForecast>,
     /// An order that disrupts less, if the playbook lets the user choose it.
     pub order: Option<BetterOrder>,
-    /// The applications that stop only because of the size of a batch, each with the key of a drain.
+    /// The workloads that stop only because of the size of a batch, each with the key of a drain.
     pub stopped: Vec<(String, Finding)>,
-    /// The accepted findings with which a drain evicts the last ready pod of an application.
+    /// The accepted findings with which a drain evicts the last ready pod of a workload.
     pub given_up: Vec<String>,
     /// Why the forecast does not consider some objects, or why there is none.
     pub unknown: Vec<String>,
@@ -188,12 +188,13 @@ impl PlanForecast {
         if self.replacement.is_some() {
             return None;
         }
-        Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
+        Some(Timeline::new(ForecastCluster::clone(self.cluster.as_ref()?), pace))
     }
 
     /// Returns the PDBs whose pods alone need at least half of a time to move, and a timeline in which they are relaxed.
     pub fn with_relaxed_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
-        let mut cluster = Cluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
+        let mut cluster =
+            ForecastCluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
         let mut names = Vec::new();
         for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
             let apps = budget.apps.iter().map(|app| &cluster.apps[*app]).filter(|app| app.moves);
@@ -206,7 +207,7 @@ impl PlanForecast {
         (!names.is_empty()).then(|| (names, Timeline::new(cluster, Pace::Usual)))
     }
 
-    /// Adds the drains, the applications and the dangers. `all` has a timeline for each pace, the usual one first.
+    /// Adds the drains, the workloads and the dangers. `all` has a timeline for each pace, the usual one first.
     pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, playbook_dir: &Path, all: &[&Seen]) {
         let Some(cluster) = &self.cluster else { return };
         let mut of_provider = Vec::new();
@@ -221,7 +222,7 @@ impl PlanForecast {
         self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
         let is_by_provider = self.replacement.is_some();
         let doubts =
-            doubts::Doubts::new(plan, inventory, playbook_dir, is_by_provider || self.has_autoscaler);
+            stop_certainty::Doubts::new(plan, inventory, playbook_dir, is_by_provider || self.has_autoscaler);
         // No PDB stops a provider that deletes the pods.
         if self.replacement.as_ref().is_none_or(|own| own.provider.is_some_and(|known| !known.deletes_pods)) {
             for DrainForecast { step, causes, .. } in &mut self.drains {
@@ -238,20 +239,21 @@ impl PlanForecast {
             self.order = order::better(cluster, inventory, &usual.turns, &self.drains);
         }
 
-        self.applications = impact::of_all(cluster, all);
-        self.bypassed = cluster.bypass_costs(&usual.turns, &self.applications);
+        self.workloads = impact::of_all(cluster, all);
+        self.bypassed = cluster.bypass_costs(&usual.turns, &self.workloads);
         let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
         let drains = &self.drains;
-        let played = dangers::Played { plan, inventory, cluster, drains, all, doubts, is_by_provider };
+        let played =
+            predicted_stops::Played { plan, inventory, cluster, drains, all, doubts, is_by_provider };
         self.dangers = played.dangers(&self.losses);
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Forecasts some drains. After a blocked drain, the forecast continues as if a person had moved the blocked pods to a node
     /// that is not drained.
-    pub fn forecast(&self, turns: &[Turn]) -> Vec<DrainForecast> {
+    pub fn forecast(&self, turns: &[AvailabilityChange]) -> Vec<DrainForecast> {
         changes::propose(self, &self.play(turns))
     }
 }
@@ -274,16 +276,16 @@ pub struct DrainForecast {
     pub rounds: usize,
     /// The duration in milliseconds if each pod needs its whole grace period; 0 if the drain is blocked.
     pub ms: u64,
-    /// How long it also waits for applications, before its cordon and between its rounds, in milliseconds.
+    /// How long it also waits for workloads, before its cordon and between its rounds, in milliseconds.
     #[serde(default)]
     pub waits_ms: u64,
-    /// How long the applications need after the node is back, in milliseconds.
+    /// How long the workloads need after the node is back, in milliseconds.
     #[serde(default)]
     pub recovery_ms: u64,
     /// The causes that slow the drain down or block it.
-    pub causes: Vec<Cause>,
-    /// The applications that are short of pods.
-    pub short: Vec<Shortage>,
+    pub causes: Vec<DelayCause>,
+    /// The workloads that are short of pods.
+    pub short: Vec<ForecastShortage>,
     /// The pods that are deleted and do not come back, because they have no controller.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deleted: Vec<String>,
@@ -309,7 +311,7 @@ pub enum DrainVerdict {
 
 /// A cause that slows a drain down or blocks it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cause {
+pub struct DelayCause {
     /// The description. It contains no pods, so that it is the same for all nodes with this cause.
     pub text: String,
     /// The pods that it blocks.
@@ -320,19 +322,20 @@ pub struct Cause {
     /// The disruption budgets that keep the pods, each as `NAMESPACE/NAME`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<String>,
-    /// The applications of its budgets that are short of pods during the drain after all proposed changes.
+    /// The workloads of its budgets that are short of pods during the drain after all proposed changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub then: Vec<Shortage>,
+    pub then: Vec<ForecastShortage>,
     /// The step at which it is certain to stop the run.
     #[serde(skip)]
     pub stops: Option<StepId>,
 }
 
-/// An application that has too few pods during a drain.
+/// A workload that has too few pods during a drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shortage {
+pub struct ForecastShortage {
     /// The namespace and the name of the workload.
-    pub application: String,
+    #[serde(rename = "application")]
+    pub workload: String,
     /// How many of its pods are Ready.
     pub ready: usize,
     /// How many pods it should have.
@@ -357,11 +360,11 @@ pub async fn of_plan(
     ports: &Ports,
     plan: &Plan,
     started: &[(u64, StepId)],
-    replacement: Option<Replacement>,
+    replacement: Option<ReplacedNodes>,
 ) -> PlanForecast {
     let turns = turns(plan, started);
     let mut replaced = replaced(plan, started, &turns);
-    replaced.extend(replacement.iter().flat_map(Replacement::nodes));
+    replaced.extend(replacement.iter().flat_map(ReplacedNodes::nodes));
     let read = || async {
         let mut losses = PlannedLosses::new(plan, replacement.as_ref(), ports.clock.wall());
         let (cluster, unknown) = read_with_new_nodes(ports, &replaced, &mut losses).await?;
@@ -390,9 +393,9 @@ pub async fn of_plan(
         }
     }
 
-    // Tell the cluster for which applications and at which nodes the run waits.
+    // Tell the cluster for which workloads and at which nodes the run waits.
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
-    let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
+    let waits_at = |node: &str| plan.workloads.as_ref().is_some_and(|own| !own.only_warns_at(node));
     let controllers = or_unknown(retried(ports, || controllers(kube)).await, &mut unknown);
     let mut of_controllers = warnings::of_annotations(&controllers);
     let idle = retried(ports, || later_pods::of_emptydirs(kube, plan, &cluster, &turns, &controllers)).await;
@@ -414,7 +417,8 @@ pub async fn of_plan(
         || or_unknown(retried(ports, || has_autoscaler_status(kube)).await, &mut unknown);
 
     // Only kup's own drains ask the gates.
-    let gates = if replacement.is_some() { Found::default() } else { warnings::of_gates(kube, plan).await };
+    let gates =
+        if replacement.is_some() { GateMatches::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
         [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_controllers].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
@@ -447,7 +451,11 @@ fn or_unknown<T: Default>(read: Result<T>, unknown: &mut Vec<String>) -> T {
 }
 
 /// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
-pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Result<()> {
+pub(crate) async fn expect_waits(
+    kube: &kube::Client,
+    cluster: &mut ForecastCluster,
+    waits: bool,
+) -> Result<()> {
     cluster.expect_waits(waits, controllers(kube).await?);
     Ok(())
 }
@@ -475,8 +483,8 @@ async fn controllers(kube: &kube::Client) -> Result<HashMap<String, Controller>>
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
-fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> HashSet<&'t str> {
-    let is_command = |step: &Step| step.kind == Kind::Command;
+fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [AvailabilityChange]) -> HashSet<&'t str> {
+    let is_command = |step: &Step| step.kind == VerbKind::Command;
     let first = started.iter().position(|(_, id)| is_command(plan.step(*id))).unwrap_or(started.len());
     let later: HashSet<&str> =
         started.iter().skip(first + 1).map(|(_, id)| plan.step(*id).key.as_str()).collect();
@@ -492,7 +500,7 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
 #[runtime::boxed]
-pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
+pub async fn read(ports: &Ports) -> Result<(ForecastCluster, Vec<String>)> {
     read_with_new_nodes(ports, &HashSet::new(), &mut PlannedLosses::default()).await
 }
 
@@ -502,7 +510,7 @@ async fn read_with_new_nodes(
     ports: &Ports,
     replaced: &HashSet<&str>,
     losses: &mut PlannedLosses,
-) -> Result<(Cluster, Vec<String>)> {
+) -> Result<(ForecastCluster, Vec<String>)> {
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
@@ -524,8 +532,15 @@ async fn read_with_new_nodes(
 
     let read_at = ports.clock.wall();
     losses.daemon_sets.clone_from(&daemon_sets);
-    let mut cluster =
-        Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
+    let mut cluster = ForecastCluster::new(Objects {
+        nodes,
+        budgets,
+        daemon_sets,
+        volumes,
+        webhooks,
+        webhook_names,
+        read_at,
+    });
 
     unread.extend(add_pods(&kube, &mut cluster, losses).await?);
     cluster.connect();
@@ -535,7 +550,7 @@ async fn read_with_new_nodes(
 /// Adds all pods to a cluster. Returns why it does not know their virtual machines, if so.
 async fn add_pods(
     kube: &kube::Client,
-    cluster: &mut Cluster,
+    cluster: &mut ForecastCluster,
     losses: &mut PlannedLosses,
 ) -> Result<Option<String>> {
     // The pods of virtual machines need another request, so they are added later. `losses.add` is false for a pod that ends before
@@ -620,7 +635,7 @@ async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec
 }
 
 /// Returns what a plan does with its nodes.
-fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
+fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<AvailabilityChange> {
     let steps = || started.iter().map(|(_, id)| plan.step(*id));
     let joined: HashSet<&str> = steps().filter_map(|step| Name::Deleted.subject_in(&step.follows)).collect();
     let deleted = steps().filter_map(|step| Name::Deleted.subject_in(&step.ensures));
@@ -631,9 +646,14 @@ fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
         let step = plan.step(*id);
         if let Some(node) = Name::Drained.subject_in(&step.ensures) {
             let drain = DrainStep { leaves: leaving.contains(node), ..DrainStep::of(step) };
-            turns.push(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
+            turns.push(AvailabilityChange {
+                at: *at,
+                node: node.to_string(),
+                drain: Some(drain),
+                is_new: false,
+            });
         } else if let Some((node, is_new)) = returned_node(step) {
-            turns.push(Turn { at: *at, node: node.to_string(), drain: None, is_new });
+            turns.push(AvailabilityChange { at: *at, node: node.to_string(), drain: None, is_new });
         }
     }
     turns

@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use engine::inventory::Inventory;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Cluster;
-use super::{DrainForecast, DrainVerdict, Turn};
+use super::cluster::ForecastCluster;
+use super::{AvailabilityChange, DrainForecast, DrainVerdict};
 
 /// The most drains for which another order is tried. In a larger cluster, the first few nodes make little difference.
 pub(super) const MOST_DRAINS: usize = 500;
@@ -26,12 +26,12 @@ pub struct BetterOrder {
     pub then: Disruption,
 }
 
-/// The harm that the drains of a run do to the applications. Blocked drains count more.
+/// The downtime that the drains of a run do to the workloads. Blocked drains count more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Disruption {
     /// The number of drains that are blocked.
     pub blocked: usize,
-    /// How often an application has too few pods until a node is back.
+    /// How often a workload has too few pods until a node is back.
     pub short: usize,
 }
 
@@ -50,9 +50,9 @@ fn lasting_shortages(drain: &DrainForecast) -> usize {
 
 /// Returns a better order than that of `turns`, if there is one. `planned` is their forecast for this cluster.
 pub(super) fn better(
-    cluster: &Cluster,
+    cluster: &ForecastCluster,
     inventory: &Inventory,
-    turns: &[Turn],
+    turns: &[AvailabilityChange],
     planned: &[DrainForecast],
 ) -> Option<BetterOrder> {
     let mut seen = HashSet::new();
@@ -60,7 +60,7 @@ pub(super) fn better(
     let drained = planned.iter().map(|drain| drain.node.as_str()).filter(is_worker);
     let workers: Vec<&str> = drained.filter(|name| seen.insert(*name)).collect();
 
-    // Another order can help only if a drain is blocked, or leaves an application short of pods.
+    // Another order can help only if a drain is blocked, or leaves a workload short of pods.
     let is_hard =
         |drain: &&DrainForecast| drain.verdict == DrainVerdict::Blocked || lasting_shortages(drain) > 0;
     let hard: HashSet<&str> = planned.iter().filter(is_hard).map(|drain| drain.node.as_str()).collect();
@@ -85,12 +85,12 @@ pub(super) fn better(
     let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
     let moved = turns.iter().map(|turn| {
         let node = replacements.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
-        Turn { node, ..turn.clone() }
+        AvailabilityChange { node, ..turn.clone() }
     });
 
     // Both orders are played in the same way, so that only the order makes a difference.
     let before = Disruption::of(&cluster.play(turns).drains);
-    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<Turn>>()).drains);
+    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<AvailabilityChange>>()).drains);
     let first = first.into_iter().map(str::to_string).collect();
     (then < before).then_some(BetterOrder { first, planned: before, then })
 }

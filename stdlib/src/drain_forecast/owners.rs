@@ -42,7 +42,7 @@ pub async fn moved_namespaces(
     known: &BTreeSet<String>,
 ) -> Result<Vec<MovedNamespace>, Failure> {
     let kube = api::client(ports)?;
-    let pods = pods_on(&kube, node, api::Source::Etcd);
+    let pods = pods_on(&kube, node, api::ListSource::Etcd);
     let (pods, daemon_sets) = futures::try_join!(pods, daemon_sets(&kube))?;
 
     // If the drain refuses a pod, it fails before it moves any.

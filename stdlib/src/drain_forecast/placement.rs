@@ -43,7 +43,7 @@ pub(super) struct Placement {
     terms: IndexMap<String, Term>,
     /// The terms by the namespace of the pods that they are about; an empty name means all namespaces.
     terms_of: HashMap<String, Vec<usize>>,
-    /// The number of pods of an application on a node.
+    /// The number of pods of a workload on a node.
     siblings: HashMap<(AppId, NodeId), usize>,
     /// The number of searches so far. Each begins at another node, so that the pods spread.
     searches: usize,
@@ -304,7 +304,7 @@ impl Placement {
     }
 
     /// Returns a node that can take a pod. Of those that fit, it prefers the one with the fewest pods of the same
-    /// application, and then with the fewest pods.
+    /// workload, and then with the fewest pods.
     pub(super) fn find(&mut self, demand: &Demand) -> Option<NodeId> {
         self.searches += 1;
         let nodes = &self.node_sets[demand.node_set];
@@ -332,7 +332,7 @@ impl Placement {
         let mut moved = Vec::new();
         let mut without_room = HashSet::new();
         for (pod, demand, _) in pods {
-            // The next pods of the same application get no node either.
+            // The next pods of the same workload get no node either.
             let kind = (demand.app, demand.node_set);
             if without_room.contains(&kind) {
                 continue;

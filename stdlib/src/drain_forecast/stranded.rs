@@ -5,17 +5,17 @@ use engine::inventory::Inventory;
 use engine::problem::Advice;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::Cluster;
-use crate::health::lost::Absence;
+use super::ForecastCluster;
+use crate::health::lost_node::NodeAbsence;
 use crate::{api, health};
 
 /// The pods of one PDB that have no working node before the run.
 #[derive(Clone, Default)]
 pub(super) struct Stranded {
     /// A node that is down, and still holds one of them.
-    held: Option<(String, Absence)>,
+    held: Option<(String, NodeAbsence)>,
     /// A node that is down, and whose pod has a replacement. It only matters while a pod is unschedulable.
-    replaced: Option<(String, Absence)>,
+    replaced: Option<(String, NodeAbsence)>,
     /// The number of replaced pods. They stay Terminating while their node is down.
     pub(super) terminating: i32,
     has_unschedulable: bool,
@@ -27,13 +27,13 @@ pub(super) struct Stranded {
 
 impl Stranded {
     /// Adds a pod that the PDB selects, even if it is terminating. `absence` is that of its node.
-    pub(super) fn add(&mut self, pod: &Pod, absence: Option<Absence>, is_stateful: bool) {
+    pub(super) fn add(&mut self, pod: &Pod, absence: Option<NodeAbsence>, is_stateful: bool) {
         if let (Some(node), Some(absence)) = (api::node_name(pod), absence) {
             let is_replaced = pod.metadata.deletion_timestamp.is_some() && !is_stateful;
             let known = if is_replaced { &mut self.replaced } else { &mut self.held };
             *known = Some((node.to_string(), absence));
             self.terminating += i32::from(is_replaced);
-            self.lost += usize::from(is_stateful && absence == Absence::Lost);
+            self.lost += usize::from(is_stateful && absence == NodeAbsence::Lost);
         } else if health::pod::unschedulable(pod).is_some() {
             self.has_unschedulable = true;
             if is_stateful {
@@ -43,7 +43,7 @@ impl Stranded {
     }
 
     /// Returns the node that is down and uses up the PDB.
-    pub(super) fn node(&self) -> Option<&(String, Absence)> {
+    pub(super) fn node(&self) -> Option<&(String, NodeAbsence)> {
         self.held.as_ref().or(self.replaced.as_ref().filter(|_| self.has_unschedulable))
     }
 
@@ -62,7 +62,7 @@ impl Stranded {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Notes which NotReady nodes kup has logged in to, so that no advice removes them.
     pub fn note_logins(&mut self, inventory: &Inventory) {
         for budget in &mut self.budgets {

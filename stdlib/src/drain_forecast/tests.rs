@@ -29,7 +29,7 @@ fn node(name: &str) -> Json {
     })
 }
 
-/// Returns a Ready pod `NAME-1` of the application `NAME`.
+/// Returns a Ready pod `NAME-1` of the workload `NAME`.
 fn pod(name: &str, node: &str) -> Json {
     let app = name.split('-').next().unwrap();
     json!({
@@ -66,15 +66,15 @@ impl Table {
         }
     }
 
-    fn cluster(&self) -> Cluster {
+    fn cluster(&self) -> ForecastCluster {
         let nodes = read(&self.nodes);
         let budgets = read(&self.budgets);
         let volumes = Volumes::new(read(&self.volumes));
         self.with_pods(Objects { nodes, budgets, volumes, ..Objects::default() })
     }
 
-    fn with_pods(&self, objects: Objects) -> Cluster {
-        let mut cluster = Cluster::new(objects);
+    fn with_pods(&self, objects: Objects) -> ForecastCluster {
+        let mut cluster = ForecastCluster::new(objects);
         for pod in read::<Pod>(&self.pods) {
             cluster.add(&pod, &DrainedPod::of(&pod));
         }
@@ -92,7 +92,7 @@ impl Table {
     fn blocked(&self) -> (String, String) {
         let forecast = self.drains(&[&["w1"]]).remove(0);
         assert_eq!(forecast.verdict, DrainVerdict::Blocked, "{forecast:?}");
-        let [Cause { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
+        let [DelayCause { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
         let mut fixed = self.clone();
         fix.split(" && ").for_each(|command| fixed.run(command));
         let after = fixed.drains(&[&["w1"]]).remove(0);
@@ -112,9 +112,9 @@ impl Table {
     #[track_caller]
     fn proposals(&self, batches: &[&[&str]]) -> Vec<String> {
         let all: Vec<String> = self.proposed(batches).into_iter().collect();
-        let proposed_without = |left_out: Option<&String>| {
+        let proposed_without = |excluded: Option<&String>| {
             let mut changed = self.clone();
-            let others = all.iter().filter(|command| Some(*command) != left_out);
+            let others = all.iter().filter(|command| Some(*command) != excluded);
             others.for_each(|command| changed.run(command));
             changed.proposed(batches)
         };
@@ -147,12 +147,16 @@ impl Table {
     }
 }
 
-fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<Turn> {
+fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<AvailabilityChange> {
     let mut turns = Vec::new();
     for (at, batch) in (0..).zip(batches) {
         for drain in [Some(drain), None] {
-            let turn =
-                |node: &&str| Turn { at, node: node.to_string(), drain: drain.cloned(), is_new: false };
+            let turn = |node: &&str| AvailabilityChange {
+                at,
+                node: node.to_string(),
+                drain: drain.cloned(),
+                is_new: false,
+            };
             turns.extend(batch.iter().map(turn));
         }
     }
@@ -192,7 +196,7 @@ fn a_budget_that_can_never_be_met_blocks_each_node_with_its_pods() {
     }
 }
 
-/// Returns a budget for the pods of an application, or for all pods if `app` is empty.
+/// Returns a budget for the pods of a workload, or for all pods if `app` is empty.
 fn other_budget(name: &str, app: &str, spec: Json) -> Json {
     let mut budget = budget(name, spec, 3);
     let labels = if app.is_empty() { json!({}) } else { json!({ "matchLabels": { "app": app } }) };
@@ -402,12 +406,12 @@ fn a_sick_pod_uses_up_the_budget() {
     assert_eq!(verdicts(&table.drains(&[&["w1"]])), [(DrainVerdict::Ok, 1)]);
 }
 
-/// Returns a shortage of the application with three pods. It lasts 5 seconds until the drain ends, and 3 more for the start.
-fn web(ready: usize, why: &str, cordoned: &str) -> Shortage {
+/// Returns a shortage of the workload with three pods. It lasts 5 seconds until the drain ends, and 3 more for the start.
+fn web(ready: usize, why: &str, cordoned: &str) -> ForecastShortage {
     let why = why.to_string();
     let lasts_ms = if cordoned.is_empty() { 8000 } else { 0 };
     let cordoned = cordoned.to_string();
-    Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms, cordoned }
+    ForecastShortage { workload: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms, cordoned }
 }
 
 #[test]
@@ -518,11 +522,12 @@ fn a_drain_refuses_some_pods_unless_the_playbook_allows_it() {
 }
 
 #[test]
-fn names_applications_without_pods() {
+fn names_workloads_without_pods() {
     let mut table = Table::new();
     table.pods.push(pod("cache-1", "w1"));
     let short = table.drains(&[&["w1"]]).remove(0).short;
-    let cache = Shortage { application: "shop/cache".into(), wanted: 1, lasts_ms: 3000, ..web(0, "", "") };
+    let cache =
+        ForecastShortage { workload: "shop/cache".into(), wanted: 1, lasts_ms: 3000, ..web(0, "", "") };
     assert_eq!(short, [cache]);
 }
 
@@ -640,7 +645,7 @@ fn time_of_a_forecast(size: usize) -> f64 {
     let budgets = read(&budgets.collect::<Vec<_>>());
     let template: Pod = serde_json::from_value(pod("a-1", "w0")).unwrap();
     let mut start = used();
-    let mut cluster = Cluster::new(Objects { nodes, budgets, ..Objects::default() });
+    let mut cluster = ForecastCluster::new(Objects { nodes, budgets, ..Objects::default() });
     let mut time = used() - start;
     for first in (0..size * 30).step_by(size) {
         // The test creates the pods, so this time does not count.
@@ -687,9 +692,9 @@ fn a_forecast_for_150_000_pods_takes_linear_time() {
     assert!(large < small * 30.0, "{small} s for {} nodes, {large} s for {largest} nodes", largest / 10);
 }
 
-/// Returns three nodes with one pod of an application each, and drains with a minute between them. A pod needs `start` seconds until
+/// Returns three nodes with one pod of a workload each, and drains with a minute between them. A pod needs `start` seconds until
 /// it is Ready.
-fn slow_pods(start: i64) -> (Table, Vec<Turn>) {
+fn slow_pods(start: i64) -> (Table, Vec<AvailabilityChange>) {
     let mut table = Table::new();
     // The last node is empty, so no two pods meet.
     table.nodes.extend(["w3", "w4"].map(node));
@@ -708,7 +713,7 @@ fn slow_pods(start: i64) -> (Table, Vec<Turn>) {
 }
 
 #[test]
-fn an_application_that_starts_slowly_is_missing_after_some_drains() {
+fn a_workload_that_starts_slowly_is_missing_after_some_drains() {
     let ready = |start: i64| {
         let (mut table, turns) = slow_pods(start);
         table.budgets.clear();

@@ -6,14 +6,14 @@ use engine::plan::Plan;
 use engine::problem::Finding;
 use kube::api::ListParams;
 
-use super::Turn;
-use super::cluster::Cluster;
+use super::AvailabilityChange;
+use super::cluster::ForecastCluster;
 use crate::api;
-use crate::applications::gates::{Found, Operators};
-use crate::applications::{Controller, title};
 use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
 use crate::verb::{Result, first_of};
+use crate::workloads::gates::{GateMatches, Operators};
+use crate::workloads::{Controller, title};
 
 /// The API of Longhorn since its release 1.3.
 const LONGHORN: &str = "/apis/longhorn.io/v1beta2";
@@ -27,8 +27,8 @@ const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 /// Returns the warnings for the drains of a plan.
 pub(super) async fn all(
     kube: &kube::Client,
-    cluster: &Cluster,
-    turns: &[Turn],
+    cluster: &ForecastCluster,
+    turns: &[AvailabilityChange],
     unknown: &mut Vec<String>,
 ) -> Vec<Finding> {
     let daemon_sets = super::or_unknown(api::daemon_sets(kube).await, unknown);
@@ -44,10 +44,10 @@ pub(super) async fn all(
 }
 
 /// Returns what the gates of a plan find.
-pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> Found {
-    let own = plan.applications.as_ref().map_or("", |settings| &settings.gates);
+pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> GateMatches {
+    let own = plan.workloads.as_ref().map_or("", |settings| &settings.gates);
     let found = Operators::for_plan(kube, own).await;
-    found.unwrap_or_else(|failure| Found {
+    found.unwrap_or_else(|failure| GateMatches {
         lines: Vec::new(),
         warnings: vec![Finding::plain(failure.message)],
     })
@@ -71,8 +71,8 @@ pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<F
     warnings
 }
 
-/// Names the applications that have pods which are not Ready now.
-fn broken_before(cluster: &Cluster) -> Option<Finding> {
+/// Names the workloads that have pods which are not Ready now.
+fn broken_before(cluster: &ForecastCluster) -> Option<Finding> {
     let mut broken = Vec::new();
     for app in cluster.apps.values().filter(|app| app.is_awaited && !app.has_last_pod()) {
         let pods = app.pods.min(app.size());

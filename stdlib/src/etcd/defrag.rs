@@ -6,7 +6,7 @@ use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::verb::{Result, done, needs};
 
 /// The timeout for one member. The default of etcdctl is five seconds.
@@ -24,7 +24,7 @@ impl Action for EtcdDefrag {
         let Some(&Value::Share(waste)) = cx.args.get("waste") else {
             return Err(Failure::last("the argument `waste` is not a percentage"));
         };
-        let status = Etcd::of(cx).await?.status().await?;
+        let status = EtcdClient::of(cx).await?.status().await?;
         let size = Value::Size(status.db_size);
         let free = Value::Share(status.free());
         Ok(match status.free() < waste {
@@ -34,7 +34,7 @@ impl Action for EtcdDefrag {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let etcd = Etcd::of(cx).await?;
+        let etcd = EtcdClient::of(cx).await?;
         let cluster = etcd.healthy().await?;
         if cluster.lag > MOST_LAG {
             return Err(Failure::transient(format!("an etcd member is still {} entries behind", cluster.lag)).with_hint(

@@ -24,7 +24,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("read etcd snapshot", read_snapshot::ReadEtcdSnapshot),
         verb("etcd move leader", move_leader::EtcdMoveLeader),
         verb("etcd restore", restore::EtcdRestore),
-        verb("start static pods", static_pods::StaticPods::Start),
-        verb("stop static pods", static_pods::StaticPods::Stop),
+        verb("start static pods", static_pods::ToggleStaticPods::Start),
+        verb("stop static pods", static_pods::ToggleStaticPods::Stop),
     ]
 }

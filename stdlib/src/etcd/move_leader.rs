@@ -9,7 +9,7 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, retried};
 
-use crate::components::etcd::cluster::{Etcd, Status};
+use crate::components::etcd::cluster::{EtcdClient, MemberStatus};
 use crate::host::Host;
 use crate::verb::{Result, done, needs, pending};
 
@@ -21,7 +21,7 @@ pub(crate) struct EtcdMoveLeader;
 #[async_trait]
 impl Action for EtcdMoveLeader {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let etcd = Etcd::of(cx).await?;
+        let etcd = EtcdClient::of(cx).await?;
         let status = etcd.status().await?;
         if status.leader == 0 {
             return Err(Failure::transient("etcd has no leader"));
@@ -36,7 +36,7 @@ impl Action for EtcdMoveLeader {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let etcd = Etcd::of(cx).await?;
+        let etcd = EtcdClient::of(cx).await?;
         let cluster = etcd.healthy().await?;
         let own = etcd.status().await?;
         if !own.leads() {
@@ -53,7 +53,7 @@ impl Action for EtcdMoveLeader {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let status = Etcd::of(cx).await?.status().await?;
+        let status = EtcdClient::of(cx).await?.status().await?;
         let name = handle.as_text().unwrap_or_default();
         Ok(match status.leader != 0 && !status.leads() {
             true => Progress::Done(Value::Text(format!("{name} is the leader"))),
@@ -68,7 +68,7 @@ pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String
     let members: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(own) = members.iter().position(|node| node.name == host.name) else { return Ok(None) };
     // A member that does not answer cannot lead. That of k3s or RKE2 has no etcdctl.
-    let Some(etcd) = retried(&cx.ports, || Etcd::on(host)).await.or_log() else { return Ok(None) };
+    let Some(etcd) = retried(&cx.ports, || EtcdClient::on(host)).await.or_log() else { return Ok(None) };
     if !retried(&cx.ports, || etcd.status()).await.or_log().is_some_and(|status| status.leads()) {
         return Ok(None);
     }
@@ -83,7 +83,7 @@ pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String
 
 /// Returns the member ID of a host, if its member is healthy.
 async fn healthy_id(host: &Host) -> Option<u64> {
-    let etcd = Etcd::on(host).await.or_log()?;
+    let etcd = EtcdClient::on(host).await.or_log()?;
     let is_healthy = etcd.own_health().await.or_log()?.error().is_none();
     Some(etcd.status().await.or_log().filter(|_| is_healthy)?.id())
 }
@@ -100,11 +100,11 @@ fn waiting_for(name: &str) -> Progress {
 async fn wanted(cx: &Context, name: &str) -> Result<u64> {
     let node =
         cx.inventory.nodes.get(name).ok_or_else(|| Failure::last(format!("there is no node `{name}`")))?;
-    Ok(Etcd::on(&Host::named(cx, node)).await?.status().await?.id())
+    Ok(EtcdClient::on(&Host::named(cx, node)).await?.status().await?.id())
 }
 
 /// Returns the member that has applied the most log entries, because it has the least to catch up on.
-fn furthest(all: Vec<Status>, own: &Status) -> Result<u64> {
+fn furthest(all: Vec<MemberStatus>, own: &MemberStatus) -> Result<u64> {
     let others = all.into_iter().filter(|status| status.id() != own.id());
     let next = others.max_by_key(|status| (status.raft_applied_index, std::cmp::Reverse(status.id())));
     next.map(|status| status.id()).ok_or_else(|| Failure::last("no other etcd member can become the leader"))

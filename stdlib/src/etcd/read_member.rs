@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use runtime::action::{Action, Check, Context, Progress};
 
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::host::Host;
 use crate::verb::{Result, needs, record};
 
@@ -18,7 +18,7 @@ impl Action for ReadEtcdMember {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let status = Etcd::of(cx).await?.status().await?;
+        let status = EtcdClient::of(cx).await?.status().await?;
         Ok(Progress::Done(record([
             ("leads", Value::Bool(status.leads())),
             ("version", Value::Text(status.version.clone())),

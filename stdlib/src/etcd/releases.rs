@@ -8,7 +8,7 @@ use serde::Deserialize;
 use crate::checks::{Findings, nameless};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ETCD_RELEASE;
-use crate::release::{self, Weight, numbers};
+use crate::release::{self, FactWeight, numbers};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -25,7 +25,7 @@ pub(crate) struct Table {
 struct BadRelease {
     from: String,
     fixed: String,
-    weight: Weight,
+    weight: FactWeight,
     what: String,
     source: String,
 }
@@ -44,7 +44,7 @@ struct OldestStarted {
 struct OldestUpgraded {
     to: String,
     at_least: String,
-    weight: Weight,
+    weight: FactWeight,
     #[serde(default)]
     alone: bool,
     what: String,
@@ -58,7 +58,7 @@ struct BundledMinor {
     since: String,
     at_least: String,
     ready: Vec<String>,
-    weight: Weight,
+    weight: FactWeight,
     what: String,
     hint: String,
     source: String,
@@ -83,7 +83,7 @@ pub(crate) const UNPIN: &str = "remove `etcd.local.imageTag` from the ClusterCon
 
 /// How kubeadm will upgrade etcd.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Upgrade<'a> {
+pub(crate) struct EtcdUpgrade<'a> {
     /// The target version of the cluster.
     pub(crate) to: Option<&'a Version>,
     /// The image tag that the ClusterConfiguration pins, such as `3.5.24-0`.
@@ -96,7 +96,7 @@ pub(crate) struct Upgrade<'a> {
     pub(crate) patches: Option<&'a [Version]>,
 }
 
-impl Upgrade<'_> {
+impl EtcdUpgrade<'_> {
     /// Returns the release that a member has after its patch.
     fn patched(&self, release: &str) -> String {
         let now = numbers(release);
@@ -108,7 +108,7 @@ impl Upgrade<'_> {
 
 /// A known problem of a release.
 struct Flaw {
-    weight: Weight,
+    weight: FactWeight,
     text: String,
     /// The patch that fixes it, if there is one.
     patch: Option<&'static str>,
@@ -125,7 +125,7 @@ fn is_same_minor(one: &str, other: &str) -> bool {
 }
 
 /// Checks the version of the oldest member, and whether kubeadm can upgrade etcd to the release that comes with the target.
-pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgrade: Upgrade<'_>) {
+pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgrade: EtcdUpgrade<'_>) {
     let mut now = upgrade.patched(oldest);
     let mut flaws = bugs(&now);
     if numbers(&TABLE.newest).iter().lt(numbers(oldest).iter().take(2)) {
@@ -160,7 +160,7 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
             // The setting is refused while the tag is there.
             finding.hint = if upgrade.pinned.is_none() { hint } else { hint.to_string().into() };
         }
-        findings.put(flaw.weight == Weight::Refuse, finding);
+        findings.put(flaw.weight == FactWeight::Refuse, finding);
     }
 }
 
@@ -266,7 +266,7 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
              {etcd}: without etcd {at_least} first, {what}; see {source}"
         );
         let hint = Advice::new("upgrade with ", Remedy::set("target", first), &format!(" first. {hint}"));
-        let forbids = *weight == Weight::Refuse && servers.len() > 1;
+        let forbids = *weight == FactWeight::Refuse && servers.len() > 1;
         findings.put(forbids, ETCD_RELEASE.here(text).with_hint(hint));
     }
 }
@@ -279,7 +279,7 @@ mod tests {
     fn check(oldest: &str, members: usize, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();
         let to: Option<Version> = to.parse().ok();
-        judge(&mut findings, oldest, members, Upgrade { to: to.as_ref(), ..Upgrade::default() });
+        judge(&mut findings, oldest, members, EtcdUpgrade { to: to.as_ref(), ..EtcdUpgrade::default() });
         findings
             .conclude("well".to_string(), HINT)
             .map(|note| note.to_string())
@@ -289,7 +289,12 @@ mod tests {
     fn pinned(oldest: &str, tag: &str, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();
         let to: Version = to.parse().unwrap();
-        judge(&mut findings, oldest, 3, Upgrade { to: Some(&to), pinned: Some(tag), ..Upgrade::default() });
+        judge(
+            &mut findings,
+            oldest,
+            3,
+            EtcdUpgrade { to: Some(&to), pinned: Some(tag), ..EtcdUpgrade::default() },
+        );
         findings
             .conclude("well".to_string(), HINT)
             .map(|note| note.to_string())

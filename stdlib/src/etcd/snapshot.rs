@@ -16,8 +16,8 @@ use runtime::step_warnings::warn_in_step;
 use serde::Deserialize;
 
 use crate::args::{EtcdSnapshotArgs, VerbArgs};
-use crate::components::etcd::cluster::Etcd;
-use crate::components::etcd::member::Member;
+use crate::components::etcd::cluster::EtcdClient;
+use crate::components::etcd::member::EtcdMember;
 use crate::etcd::encrypt::{ENDING, Recipients};
 use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::pod_volume::must_outlive_pod;
@@ -50,7 +50,7 @@ impl Action for SaveEtcd {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let etcd = Etcd::of(cx).await?;
+        let etcd = EtcdClient::of(cx).await?;
         let revision = match self {
             SaveEtcd::Snapshot => etcd.healthy().await?.revision,
             SaveEtcd::Backup => etcd.healthy_member().await?.revision(),
@@ -60,7 +60,7 @@ impl Action for SaveEtcd {
 }
 
 /// Saves a snapshot of a member, and removes all files from its node. `before` is the revision of etcd.
-async fn save_and_clean_up(cx: &Context, etcd: &Etcd, before: u64) -> Result<Value> {
+async fn save_and_clean_up(cx: &Context, etcd: &EtcdClient, before: u64) -> Result<Value> {
     let host = &etcd.host;
     // The file stays on the node until it is copied.
     let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
@@ -91,9 +91,9 @@ impl Paths<'_> {
     }
 }
 
-async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, revision: u64) -> Result<Value> {
+async fn save(cx: &Context, etcd: &EtcdClient, paths: &Paths<'_>, revision: u64) -> Result<Value> {
     let host = &etcd.host;
-    if let Member::Service(_) = etcd.member {
+    if let EtcdMember::Service(_) = etcd.member {
         host.make_folder(paths.folder).await?;
     }
     etcd.change("etcdctl", &["snapshot", "save", paths.inside]).await?;
@@ -121,12 +121,12 @@ async fn save(cx: &Context, etcd: &Etcd, paths: &Paths<'_>, revision: u64) -> Re
     ]))
 }
 
-async fn status(etcd: &Etcd, tool: SnapshotTool, file: &str) -> Result<Status> {
+async fn status(etcd: &EtcdClient, tool: SnapshotTool, file: &str) -> Result<Status> {
     tool.json(etcd, &["snapshot", "status", file, "-w", "json"]).await
 }
 
 /// Checks that a snapshot has keys, and is not older than a revision.
-async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u64) -> Result<Status> {
+async fn verify(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, revision: u64) -> Result<Status> {
     let status = status(etcd, tool, paths.seen_by(tool)).await?;
     if status.total_key == 0 || status.revision < revision {
         let keys = status.total_key;
@@ -160,7 +160,7 @@ fn scratch(file: &str) -> String {
 
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
-async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
+async fn test(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
     let host = &etcd.host;
     let folder = scratch(paths.file);
     let inside = scratch(paths.seen_by(tool));

@@ -4,7 +4,7 @@
 use runtime::port::Command;
 use serde::de::DeserializeOwned;
 
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::host::{Host, failure};
 use crate::release::numbers;
 use crate::verb::Result;
@@ -30,7 +30,7 @@ pub(crate) async fn is_on(host: &Host) -> Result<bool> {
 
 impl SnapshotTool {
     /// Returns `None` if neither the member nor its host has such a program.
-    pub(crate) async fn find(etcd: &Etcd) -> Result<Option<SnapshotTool>> {
+    pub(crate) async fn find(etcd: &EtcdClient) -> Result<Option<SnapshotTool>> {
         if etcd.run("etcdutl", &["version"]).await?.ok() {
             return Ok(Some(SnapshotTool::OfMember("etcdutl")));
         }
@@ -41,7 +41,7 @@ impl SnapshotTool {
     }
 
     /// Runs a command that only reads, and parses its output.
-    pub(crate) async fn json<T: DeserializeOwned>(self, etcd: &Etcd, args: &[&str]) -> Result<T> {
+    pub(crate) async fn json<T: DeserializeOwned>(self, etcd: &EtcdClient, args: &[&str]) -> Result<T> {
         match self {
             SnapshotTool::OfMember(tool) => etcd.json(tool, args).await,
             SnapshotTool::OfHost => {
@@ -52,7 +52,7 @@ impl SnapshotTool {
     }
 
     /// Runs a command that changes something.
-    pub(crate) async fn change(self, etcd: &Etcd, args: &[&str]) -> Result<()> {
+    pub(crate) async fn change(self, etcd: &EtcdClient, args: &[&str]) -> Result<()> {
         match self {
             SnapshotTool::OfMember(tool) => etcd.change(tool, args).await.map(drop),
             SnapshotTool::OfHost => etcd.host.change(&[&["etcdutl"], args].concat()).await,

@@ -33,13 +33,13 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Implements `stop static pods` and `start static pods`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StaticPods {
+pub(crate) enum ToggleStaticPods {
     Stop,
     Start,
 }
 
 #[async_trait]
-impl Action for StaticPods {
+impl Action for ToggleStaticPods {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let pods = args::words(cx, "pods")?;
@@ -47,7 +47,7 @@ impl Action for StaticPods {
         let (from, to) = (host.files("-A", from).await?, host.files("-A", to).await?);
         let unit = service(&host, &pods).await?;
         let waits = |pod: &&String| match unit {
-            Some(runs) if pod.as_str() == ETCD => runs == (*self == StaticPods::Stop),
+            Some(runs) if pod.as_str() == ETCD => runs == (*self == ToggleStaticPods::Stop),
             _ => has(&from, pod),
         };
         let is_lost =
@@ -81,7 +81,7 @@ impl Action for StaticPods {
 
     /// Moves the manifests back, and waits for their containers.
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let back = self.choose(StaticPods::Start, StaticPods::Stop);
+        let back = self.choose(ToggleStaticPods::Start, ToggleStaticPods::Stop);
         let pods = read_texts(Some(before));
         let host = Host::of(cx)?;
         back.shift(&host, &pods).await?;
@@ -98,9 +98,9 @@ impl Action for StaticPods {
     }
 }
 
-impl StaticPods {
+impl ToggleStaticPods {
     fn choose<T>(self, stop: T, start: T) -> T {
-        if self == StaticPods::Stop { stop } else { start }
+        if self == ToggleStaticPods::Stop { stop } else { start }
     }
 
     /// Returns the folders from which and to which manifests are moved.
@@ -112,7 +112,7 @@ impl StaticPods {
     async fn shift(self, host: &Host, pods: &[String]) -> Result<()> {
         let (from, to) = self.folders();
         let there = host.files("-A", from).await?;
-        if self == StaticPods::Stop {
+        if self == ToggleStaticPods::Stop {
             host.make_folder(STOPPED).await?;
         }
         for pod in pods.iter().filter(|pod| has(&there, pod)) {
@@ -120,15 +120,15 @@ impl StaticPods {
         }
         let Some(runs) = service(host, pods).await? else { return Ok(()) };
         let mark = format!("{STOPPED}/{ETCD_SERVICE}");
-        if self == StaticPods::Stop && runs {
+        if self == ToggleStaticPods::Stop && runs {
             host.write(&mark, "kup has stopped this service\n", 0o600).await?;
         }
-        if runs == (self == StaticPods::Stop) {
+        if runs == (self == ToggleStaticPods::Stop) {
             // The first etcd member only becomes ready after other members have joined it.
             let verb = self.choose("stop", "start");
             host.change(&["systemctl", verb, "--no-block", ETCD]).await?;
         }
-        if self == StaticPods::Start {
+        if self == ToggleStaticPods::Start {
             host.change(&["rm", "-f", &mark]).await?;
         }
         Ok(())
@@ -137,7 +137,7 @@ impl StaticPods {
     /// Returns a pod whose container has not stopped or started yet.
     async fn late(self, host: &Host, pods: &[String]) -> Result<Option<String>> {
         for pod in pods {
-            if runs(host, pod).await? == (self == StaticPods::Stop) {
+            if runs(host, pod).await? == (self == ToggleStaticPods::Stop) {
                 return Ok(Some(pod.clone()));
             }
         }
@@ -166,7 +166,7 @@ pub(crate) async fn release(cx: &Context, host: &Host, file: &str) -> Result<()>
     if pod == ETCD {
         restore::must_not_be_half_done(cx).await?;
     }
-    StaticPods::Start.shift(host, &[pod.to_string()]).await
+    ToggleStaticPods::Start.shift(host, &[pod.to_string()]).await
 }
 
 /// Checks that none of these pods is running on a host or about to start.
@@ -239,7 +239,7 @@ mod tests {
             .says(PS, "abc\n")
             .says(PS, "abc\n")
             .says(PS, "");
-        let said = perform(&StaticPods::Stop, &fixture.step(&[pods()])).await.unwrap();
+        let said = perform(&ToggleStaticPods::Stop, &fixture.step(&[pods()])).await.unwrap();
         assert_eq!(said.as_text(), Some("etcd stopped"));
         assert!(fixture.sent().contains("mv -f -T "));
     }
@@ -247,11 +247,11 @@ mod tests {
     #[tokio::test]
     async fn skips_stopped_pods_and_reports_missing_manifests() {
         let stopped = Fixture::default().says(LS, "").says(LS_STOPPED, "etcd.yaml\n").says(PS, "");
-        let said = perform(&StaticPods::Stop, &stopped.step(&[pods()])).await.unwrap();
+        let said = perform(&ToggleStaticPods::Stop, &stopped.step(&[pods()])).await.unwrap();
         assert_eq!(said.as_text(), Some("etcd stopped"));
         assert!(!stopped.sent().contains("mv"));
         let nowhere = Fixture::default().says(LS, "").says(LS_STOPPED, "").says(PS, "");
-        let failure = perform(&StaticPods::Stop, &nowhere.step(&[pods()])).await.unwrap_err();
+        let failure = perform(&ToggleStaticPods::Stop, &nowhere.step(&[pods()])).await.unwrap_err();
         assert_eq!(failure.message, "n1 has no etcd manifest");
     }
 }

@@ -1,14 +1,14 @@
 //! Checks CoreDNS and kube-proxy after an upgrade of the control plane, which replaces them too. If the new ones do not work, no
 //! worker must be drained.
 
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
-use super::blame::{self, find_unready};
 use super::pod::not_ready_anywhere;
-use super::{cluster, is_left_out, rollout};
+use super::unready_pod::{self, find_unready};
+use super::{cluster, is_excluded, rollout};
 use crate::api;
 use crate::verb::{Problem, Result};
 
@@ -58,8 +58,8 @@ async fn dns(cx: &Context, kube: &kube::Client) -> Result<Problem> {
             return Ok(None);
         };
         let cause = find_unready(cx, api::SYSTEM, &dns.spec.selector, not_ready_anywhere).await;
-        let culprit = Culprit::workload(format!("{}/Deployment/{name}", api::SYSTEM));
-        return Ok(Some(Reason::from(found).because(cause.unwrap_or_default()).blaming(culprit)));
+        let root_cause = RootCause::workload(format!("{}/Deployment/{name}", api::SYSTEM));
+        return Ok(Some(WaitReason::from(found).because(cause.unwrap_or_default()).blaming(root_cause)));
     }
     Ok(None)
 }
@@ -71,9 +71,9 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     };
     let pods = api::other_system_pods(kube).await?;
     let is_own = |pod: &Pod| api::controller(&pod.metadata).is_some_and(|owner| owner.name == "kube-proxy");
-    let mut included = pods.iter().filter(|pod| is_own(pod) && !is_left_out(cx, pod));
+    let mut included = pods.iter().filter(|pod| is_own(pod) && !is_excluded(cx, pod));
     if let Some((found, pod)) = included.find_map(|pod| Some((cluster::stuck(cx, pod)?, pod))) {
-        return Ok(Some(found.because(blame::judge(cx, pod).await)));
+        return Ok(Some(found.because(unready_pod::judge(cx, pod).await)));
     }
     let status = set.status.as_ref().filter(|status| status.observed_generation >= set.metadata.generation);
     if status.is_some_and(|status| status.updated_number_scheduled.unwrap_or_default() >= NEW_PROXIES) {
@@ -83,5 +83,5 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     // The pod of a node that is down or left out can hold up the rollout. That says nothing about the new version.
     let are_ready = api::live_nodes(kube).await?.iter().all(|node| node.is_ready());
     Ok((are_ready && cx.inventory.excluded.is_empty())
-        .then(|| Reason::from(found).blaming(cluster::of_daemon_set(set))))
+        .then(|| WaitReason::from(found).blaming(cluster::of_daemon_set(set))))
 }

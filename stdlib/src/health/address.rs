@@ -1,4 +1,4 @@
-//! Asks an address of an application whether it answers.
+//! Asks an address of a workload whether it answers.
 
 use http::Uri;
 use runtime::address::Address;

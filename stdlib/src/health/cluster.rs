@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -15,16 +15,16 @@ use kube::api::{Api, ListParams};
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
-use super::blame::{self, with_verdict};
 use super::pod::{causes, not_ready, waiting};
+use super::unready_pod::{self, with_verdict};
 use super::{
-    PodStarts, control_plane, heartbeat, is_left_out, kubelet_service, node, ready, rollout, servers,
+    PodStarts, control_plane, heartbeat, is_excluded, kubelet_service, node, ready, rollout, servers,
 };
 use crate::api::{self, LiveNode};
 use crate::finding::CLUSTER_REGRESSION;
 use crate::host::Host;
+use crate::pod_owner::Workload;
 use crate::verb::{Problem, Result};
-use crate::workload::Workload;
 
 /// The reasons for which a container waits and which do not go away by themselves.
 const STUCK: [&str; 5] = [
@@ -126,12 +126,12 @@ pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
 /// Returns the problem of a node or a pod, or else that of the system, which is `found`.
 async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestamp) -> Result<Problem> {
     let awaited =
-        found.as_ref().and_then(|found| found.culprit.as_ref()).map(|culprit| culprit.name.as_str());
+        found.as_ref().and_then(|found| found.root_cause.as_ref()).map(|root_cause| root_cause.name.as_str());
     let (sick, late) = check_nodes_and_pods(cx, static_pods, awaited, now).await?;
     let (None, Some(found)) = (&sick, found) else { return Ok(sick) };
 
     let Some(pod) = late else { return Ok(Some(found)) };
-    Ok(Some(found.because(blame::unready(cx, &pod).await.unwrap_or_default())))
+    Ok(Some(found.because(unready_pod::unready(cx, &pod).await.unwrap_or_default())))
 }
 
 /// Asks the servers and the nodes themselves, because the API shows the last state of one that cannot report any more.
@@ -178,7 +178,7 @@ async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<P
     )?;
     let services = services.map(|list| list.items).unwrap_or_default();
     let service = || services.iter().find_map(|service| check_service(cx, service, now));
-    let coredns = Culprit::workload(format!("{}/Deployment/coredns", api::SYSTEM));
+    let coredns = RootCause::workload(format!("{}/Deployment/coredns", api::SYSTEM));
     Ok(dns.as_ref().and_then(check_dns).map(|problem| problem.blaming(coredns)).or_else(service))
 }
 
@@ -198,7 +198,7 @@ async fn check_nodes_and_pods(
         api::other_system_pods(kube),
     )?;
     let sick = check_nodes(cx, &nodes, &beats, now).await;
-    let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(cx, pod)).collect();
+    let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_excluded(cx, pod)).collect();
     let sick = sick.or_else(|| pods.iter().find_map(|pod| stuck(cx, pod)));
     let sick = with_verdict(cx, sick, &pods).await;
 
@@ -227,15 +227,15 @@ fn is_system(set: &DaemonSet) -> bool {
 
 /// Checks the rollout of a DaemonSet, if it is critical for the system. The run cannot wait for a rollout that nodes
 /// hold up which it leaves out: [`held_up`] reports it at the end.
-fn rolled_out(set: &DaemonSet, left_out: &[String]) -> Problem {
-    let is_expected = is_system(set) && rollout::held_up(set, left_out).is_none();
-    let found = rollout::daemon_set(set, left_out.len()).filter(|_| is_expected)?;
-    Some(Reason::from(found).blaming(of_daemon_set(set)))
+fn rolled_out(set: &DaemonSet, excluded: &[String]) -> Problem {
+    let is_expected = is_system(set) && rollout::held_up(set, excluded).is_none();
+    let found = rollout::daemon_set(set, excluded.len()).filter(|_| is_expected)?;
+    Some(WaitReason::from(found).blaming(of_daemon_set(set)))
 }
 
 /// Blames a DaemonSet.
-pub(super) fn of_daemon_set(set: &DaemonSet) -> Culprit {
-    Culprit::workload(format!("{}/DaemonSet/{}", api::namespace(&set.metadata), api::name(&set.metadata)))
+pub(super) fn of_daemon_set(set: &DaemonSet) -> RootCause {
+    RootCause::workload(format!("{}/DaemonSet/{}", api::namespace(&set.metadata), api::name(&set.metadata)))
 }
 
 /// Returns the rollouts that nodes hold up which the run leaves out.
@@ -276,7 +276,7 @@ pub(super) fn stuck(cx: &Context, pod: &Pod) -> Problem {
     let reason = is_stuck(pod).filter(|_| must_run(cx, pod))?;
     let on = api::node_name(pod).map_or(String::new(), |node| format!(" on {node}"));
     let found = format!("{}{on} is in {reason}", api::name(&pod.metadata));
-    Some(Reason::from(found).because(causes(pod)))
+    Some(WaitReason::from(found).because(causes(pod)))
 }
 
 /// Returns whether a pod belongs to the system, and was not stuck before the run.
@@ -317,7 +317,9 @@ fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem 
         return None;
     }
     if was_available.is_some() {
-        return Some(Reason::from(text + ", but was available before the run").blaming(Culprit::cluster()));
+        return Some(
+            WaitReason::from(text + ", but was available before the run").blaming(RootCause::cluster()),
+        );
     }
-    Some(Reason::from(text).blaming(Culprit::cluster()))
+    Some(WaitReason::from(text).blaming(RootCause::cluster()))
 }

@@ -2,15 +2,15 @@
 //! and the leaders renew their leases. etcd and the API servers must answer themselves, whatever their pods show.
 
 use engine::inventory::Node;
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
-use super::blame::{self, with_verdict};
 use super::pod::{not_ready, runs};
-use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
+use super::unready_pod::{self, with_verdict};
+use super::{PodStarts, is_excluded, node, ready, renewed, restarted, servers};
 use crate::api;
 use crate::verb::{Problem, Result};
 
@@ -39,7 +39,7 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Proble
             pods.iter().find(|pod| has_silent_kubelet(pod) && unfit(pod).is_some_and(|own| *own == *problem))
         {
             let found = servers::check_all(cx).await?;
-            return Ok(found.or(Some(problem.because(blame::judge(cx, pod).await))));
+            return Ok(found.or(Some(problem.because(unready_pod::judge(cx, pod).await))));
         }
         let pods: Vec<&Pod> = pods.iter().collect();
         return Ok(with_verdict(cx, Some(problem), &pods).await);
@@ -61,7 +61,7 @@ pub(crate) fn of_all(cx: &Context, pods: &[Pod], starts: &mut PodStarts, judge: 
     // A node can join during the run, for example with the name of one that the run has removed.
     let is_on_new = |pod: &&Pod| {
         api::node_name(pod).is_some_and(|node| !cx.inventory.nodes.contains_key(node))
-            && !is_left_out(cx, pod)
+            && !is_excluded(cx, pod)
     };
     findings.into_iter().next().or_else(|| pods.iter().filter(is_on_new).find_map(judge))
 }
@@ -75,14 +75,14 @@ pub(super) fn components(node: &Node) -> impl Iterator<Item = &'static str> {
 pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
     // If the apiserver is not a static pod, there are no static pods to expect.
     node.apiserver.as_ref()?;
-    let mut findings: Vec<Reason> = Vec::new();
+    let mut findings: Vec<WaitReason> = Vec::new();
     for component in components(node) {
         match pods.iter().find(|pod| api::is_static(pod) && is_component(pod, component)) {
             None => findings.push(format!("{component}-{} is missing", node.name).into()),
             Some(pod) => findings.extend(restarted(pod, starts).into_iter().chain(judge(pod))),
         }
     }
-    Some(findings.into_iter().next()?.blaming(Culprit::node(&node.name)))
+    Some(findings.into_iter().next()?.blaming(RootCause::node(&node.name)))
 }
 
 /// Returns why a static pod does not do its work for the control plane. Only one controller manager and one scheduler

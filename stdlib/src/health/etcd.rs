@@ -1,11 +1,11 @@
 //! Checks that all members of etcd are healthy, also those that k3s and RKE2 contain.
 
 use engine::inventory::Node;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use runtime::action::Context;
 
 use crate::api;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::health::servers;
 use crate::host::Host;
 use crate::host::rancher::{embedded_etcd, kubelet_unit};
@@ -27,7 +27,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     let mut silent = None;
     for node in &known {
         // A member that is just starting does not answer yet. The other members report if one is missing.
-        match Etcd::on(&Host::named(cx, node)).await {
+        match EtcdClient::on(&Host::named(cx, node)).await {
             Ok(etcd) => {
                 let members = etcd.healthy().await?.members.len();
                 let hosts = known.len();
@@ -60,7 +60,7 @@ pub async fn check_embedded(cx: &Context, members: &[&Node]) -> Result<String> {
             },
         };
         let is_down = conditions.iter().any(|found| found.type_ == "Ready" && found.status == "Unknown");
-        let problem = Reason::blaming(problem, Culprit { is_down, ..Culprit::node(name) });
+        let problem = WaitReason::blaming(problem, RootCause { is_down, ..RootCause::node(name) });
         let unit = kubelet_unit(&Host::named(cx, member));
         return Err(failure_of(&problem, Failure::transient)
             .with_hint(format!("see `journalctl -u {unit}` on {name}")));

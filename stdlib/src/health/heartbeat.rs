@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use engine::inventory::Inventory;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Pod;
@@ -16,7 +16,7 @@ use runtime::port::Ports;
 use serde::Deserialize;
 
 use super::node::LEASES;
-use crate::api::{self, Source};
+use crate::api::{self, ListSource};
 use crate::host::{Host, rancher, systemd};
 use crate::verb::{Problem, Result};
 
@@ -46,9 +46,9 @@ pub(crate) struct SilentNodes {
 }
 
 /// Returns the problem of a silent node.
-pub(crate) fn problem(name: &str) -> Reason {
+pub(crate) fn problem(name: &str) -> WaitReason {
     let text = format!("node {name} still shows Ready, but its kubelet has stopped sending heartbeats");
-    Reason::from(text).blaming(Culprit::node(name).down())
+    WaitReason::from(text).blaming(RootCause::node(name).down())
 }
 
 /// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if its state is unknown
@@ -107,14 +107,14 @@ pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -
         let mut suspects = BTreeMap::new();
         let overdue = leases.iter().flatten().filter(|(_, lease)| is_overdue(lease, now));
         for (node, _) in overdue.filter(|(node, _)| !cx.inventory.excluded.contains(node)) {
-            let pods = api::pods_of(&kube, node, Source::Cache).await?;
+            let pods = api::pods_of(&kube, node, ListSource::Cache).await?;
             let pod = pods.iter().find(|pod| api::is_ready(pod) && is_awaited(pod));
             suspects.extend(pod.map(|pod| (node.as_str(), pod.name_any())));
         }
         let names: Vec<&str> = suspects.keys().copied().collect();
         let silent = silent_nodes(&cx.ports, &cx.inventory, &names).await?;
         let describe = |node: &String| {
-            Reason::from(format!("pod {} has a stale Ready status", suspects[node.as_str()]))
+            WaitReason::from(format!("pod {} has a stale Ready status", suspects[node.as_str()]))
                 .because(problem(node))
         };
         Ok::<_, Failure>(silent.names.first().map(describe))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use runtime::failed_read::OrLog;
 
 use crate::api::LiveNode;
@@ -13,7 +13,7 @@ use crate::verb::{Problem, Result};
 const STABLE: i64 = 10;
 
 /// The service of a kubelet, as its node reports it.
-pub(crate) struct Service {
+pub(crate) struct KubeletService {
     /// Why the kubelet does not work, if the service shows it.
     pub(crate) problem: Problem,
     /// When the process started, in seconds. The time comes from the node's clock.
@@ -21,31 +21,31 @@ pub(crate) struct Service {
 }
 
 /// Returns why the kubelet of a node fails, if its journal has an error. This only explains a problem, so errors are ignored.
-pub(crate) async fn crash(host: &Host) -> Reason {
+pub(crate) async fn crash(host: &Host) -> WaitReason {
     /// The machine of a node that is not Ready may be off.
     const TIMEOUT: Duration = Duration::from_secs(5);
     if !host.has_systemd() {
-        return Reason::default();
+        return WaitReason::default();
     }
-    let service = tokio::time::timeout(TIMEOUT, Service::of(host, rancher::kubelet_unit(host))).await;
+    let service = tokio::time::timeout(TIMEOUT, KubeletService::of(host, rancher::kubelet_unit(host))).await;
     let problem = service.or_log().and_then(|service| service.or_log()?.problem);
     problem.filter(|problem| !problem.causes().is_empty()).unwrap_or_default()
 }
 
-impl Service {
+impl KubeletService {
     /// Reads the state of a unit that runs a kubelet.
-    pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service> {
+    pub(crate) async fn of(host: &Host, unit: &str) -> Result<KubeletService> {
         const PROPERTIES: &str =
             "LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
         let said = host.run(systemd::show_with_times(unit, PROPERTIES)).await?;
-        let mut service = Service::read(&said.stdout, &host.name, unit);
+        let mut service = KubeletService::read(&said.stdout, &host.name, unit);
         if let Some(problem) = service.problem.take() {
             service.problem = Some(problem.because(unit_log::last_error(host, unit).await));
         }
         Ok(service)
     }
 
-    fn read(said: &str, host: &str, unit: &str) -> Service {
+    fn read(said: &str, host: &str, unit: &str) -> KubeletService {
         let times = systemd::times(said);
         let of = |name: &str| systemd::property(said, name);
         let is_restarted = of("NRestarts").parse::<u64>().is_ok_and(|restarts| restarts > 0);
@@ -64,9 +64,9 @@ impl Service {
         };
         // systemd has given up, or its restarts do not help, unless the unit is just on its way up or down.
         let waiting_helps = of("ActiveState").ends_with("ing") && !of("SubState").contains("auto-restart");
-        let culprit = Culprit { waiting_helps, ..Culprit::node(host) };
-        Service {
-            problem: problem.map(|text| Reason::from(text).blaming(culprit)),
+        let root_cause = RootCause { waiting_helps, ..RootCause::node(host) };
+        KubeletService {
+            problem: problem.map(|text| WaitReason::from(text).blaming(root_cause)),
             started: times.map(|(_, started)| started),
         }
     }
@@ -92,7 +92,7 @@ mod tests {
                 "1800000000\n500.00 900.00\nNRestarts={restarts}\nExecMainStatus=1\nLoadState={load}\n\
                  ActiveState={active}\nSubState={sub}\nActiveEnterTimestampMonotonic={start}\n"
             );
-            Service::read(&said, "w1", "kubelet").problem
+            KubeletService::read(&said, "w1", "kubelet").problem
         };
         let loops = "kubelet on w1 is crash-looping: auto-restart, last exit code 1";
         let running = ("active", "running");

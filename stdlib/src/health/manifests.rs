@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 use runtime::failed_read::if_available;
@@ -13,10 +13,10 @@ use serde_json::Value as Json;
 
 use super::pod::not_ready;
 use super::{PodStarts, cluster, control_plane, node, note_start, servers};
-use crate::api::{self, Source};
+use crate::api::{self, ListSource};
 use crate::components::etcd::member::MANIFESTS;
 use crate::document;
-use crate::health::kubelet_service::Service;
+use crate::health::kubelet_service::KubeletService;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::{self, printable};
 use crate::host::{Host, pod_log, rancher};
@@ -45,7 +45,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> 
     let host = Host::named(cx, node);
     let mut manifests = Vec::new();
     if host.has_systemd() {
-        if let Some(problem) = Service::of(&host, rancher::kubelet_unit(&host)).await?.problem {
+        if let Some(problem) = KubeletService::of(&host, rancher::kubelet_unit(&host)).await?.problem {
             return Ok(Some(problem));
         }
         // RKE2 writes its manifests itself, and has its own container runtime.
@@ -64,7 +64,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> 
     if let (Some(problem), _) = node::check_state(cx, &node.name).await? {
         return Ok(Some(problem));
     }
-    let pods = api::pods_of(kube, &node.name, Source::Etcd).await?;
+    let pods = api::pods_of(kube, &node.name, ListSource::Etcd).await?;
     for pod in pods.iter().filter(|pod| api::is_static(pod)) {
         if let Some(problem) = check_pod(cx, node, &manifests, pod) {
             return Ok(Some(problem));
@@ -152,10 +152,10 @@ async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Pro
                 is_new.then(|| format!("{name}-{on} has just restarted").into())
             }
             ContainerSearch::Nothing => Some(match pod_log::of_component(host, name).await {
-                error if error.is_empty() => Reason::from(format!(
+                error if error.is_empty() => WaitReason::from(format!(
                     "{name} is not running on {on}; check `crictl ps -a --name {name}` and `crictl logs` on that node"
                 )),
-                error => Reason::from(format!("{name} is not running on {on}")).because(error),
+                error => WaitReason::from(format!("{name} is not running on {on}")).because(error),
             }),
             ContainerSearch::NoClient | ContainerSearch::Failed(_) => None,
         };

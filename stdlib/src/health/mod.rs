@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -16,19 +16,19 @@ use crate::verb::{Problem, Result, timestamp};
 
 pub(crate) mod addons;
 pub(crate) mod address;
-pub(crate) mod blame;
 pub(crate) mod cluster;
 pub(crate) mod control_plane;
 pub mod etcd;
 pub(crate) mod heartbeat;
 pub(crate) mod kubelet_service;
-pub mod lost;
+pub mod lost_node;
 pub(crate) mod manifests;
 pub(crate) mod node;
 pub(crate) mod pod;
 pub(crate) mod probe;
 pub(crate) mod rollout;
 pub(crate) mod servers;
+pub(crate) mod unready_pod;
 pub(crate) mod usual_logs;
 
 /// An identifier for the current start of each static pod, by pod name. If it changes between two
@@ -40,7 +40,8 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| {
-        Reason::from(format!("the API server is not ready: {}", readiness.text)).blaming(Culprit::cluster())
+        WaitReason::from(format!("the API server is not ready: {}", readiness.text))
+            .blaming(RootCause::cluster())
     });
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(ports.clock.wall()))))
 }
@@ -70,6 +71,6 @@ fn note_start(starts: &mut PodStarts, name: String, start: String) -> bool {
 }
 
 /// Returns whether a pod is on a node that the run leaves out.
-pub(crate) fn is_left_out(cx: &Context, pod: &Pod) -> bool {
-    api::node_name(pod).is_some_and(|node| cx.inventory.excluded.iter().any(|left_out| left_out == node))
+pub(crate) fn is_excluded(cx: &Context, pod: &Pod) -> bool {
+    api::node_name(pod).is_some_and(|node| cx.inventory.excluded.iter().any(|excluded| excluded == node))
 }

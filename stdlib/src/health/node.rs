@@ -1,7 +1,7 @@
 //! Checks the health of a node: it is Ready, has no resource pressure, has reported recently, and its system pods are Ready.
 
 use engine::inventory;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -9,10 +9,10 @@ use kube::api::ObjectMeta;
 use runtime::action::Context;
 use runtime::port::Command;
 
-use super::blame::with_verdict;
 use super::pod::not_ready;
+use super::unready_pod::with_verdict;
 use super::{PodStarts, control_plane, ready, renewed};
-use crate::api::{self, LiveNode, Source};
+use crate::api::{self, ListSource, LiveNode};
 use crate::host::{Host, failure, rancher};
 use crate::verb::{Problem, Result};
 
@@ -30,7 +30,7 @@ const PRESSURES: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
 pub(crate) async fn check(
     cx: &Context,
     name: &str,
-    pods: Source,
+    pods: ListSource,
     starts: &mut PodStarts,
 ) -> Result<(Problem, LiveNode)> {
     let kube = &api::client(&cx.ports)?;
@@ -41,7 +41,7 @@ pub(crate) async fn check(
         .or_else(|| own_pods(cx, &pods))
         .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, &not_ready)));
     let found = with_verdict(cx, found, &pods).await;
-    Ok((found.map(|problem| problem.blaming(Culprit::node(name))), node))
+    Ok((found.map(|problem| problem.blaming(RootCause::node(name))), node))
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.
@@ -62,22 +62,22 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
     let silent = || {
         let text = format!("the kubelet on {name} has not sent a heartbeat for {HEARTBEAT_SECONDS}s");
-        Reason::from(text).blaming(Culprit::node(name).down())
+        WaitReason::from(text).blaming(RootCause::node(name).down())
     };
     let unnamed = || {
-        Reason::from(format!("the kubelet on {name} has not reported its version"))
-            .blaming(Culprit::node(name))
+        WaitReason::from(format!("the kubelet on {name} has not reported its version"))
+            .blaming(RootCause::node(name))
     };
     problem(node)
         .or_else(|| (!beat && !renewed(lease, now, HEARTBEAT_SECONDS)).then(silent))
         .or_else(|| node.kubelet_version.is_empty().then(unnamed))
 }
 
-/// Returns [`unfit`] with its culprit. The control plane reports the status `Unknown` for a kubelet that does not answer.
+/// Returns [`unfit`] with its root cause. The control plane reports the status `Unknown` for a kubelet that does not answer.
 pub(crate) fn problem(node: &LiveNode) -> Problem {
-    let reason = Reason::from(unfit(node)?);
+    let reason = WaitReason::from(unfit(node)?);
     let is_down = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
-    Some(reason.blaming(Culprit { is_down, ..Culprit::node(&node.name) }))
+    Some(reason.blaming(RootCause { is_down, ..RootCause::node(&node.name) }))
 }
 
 /// Checks the system DaemonSet pods on the node, except those that were stuck before the run. Other DaemonSets may have been
@@ -125,15 +125,15 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
     let known = cx.inventory.nodes.get(name).map(|node| Host::named(cx, node));
     let Some(host) = known.filter(Host::has_systemd) else {
         let hint = format!("check `kubectl describe node {name}`");
-        return Failure::last(why).with_hint(hint).blaming(Culprit::node(name).down());
+        return Failure::last(why).with_hint(hint).blaming(RootCause::node(name).down());
     };
     let unit = rancher::kubelet_unit(&host);
     match host.run(Command::read(["systemctl", "is-active", unit])).await {
         Ok(output) => {
             let cause = format!("its {unit} service is {}", failure::printable(&failure::said(&output)));
             // A kubelet that runs can find its API server again.
-            let culprit = Culprit { waiting_helps: output.ok(), ..Culprit::node(name) };
-            Failure::last(why).because(cause).with_hint(kubelet_hint(&host)).blaming(culprit)
+            let root_cause = RootCause { waiting_helps: output.ok(), ..RootCause::node(name) };
+            Failure::last(why).because(cause).with_hint(kubelet_hint(&host)).blaming(root_cause)
         }
         Err(failure) => Failure::last(why).because(failure.reason()).with_hint(failure.hint),
     }

@@ -1,6 +1,6 @@
 //! Explains why a pod is not Ready: its image cannot be pulled, its container crashed, it gets no network, or no node can run it.
 
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
 use runtime::failed_read::OrLog;
@@ -59,10 +59,10 @@ pub(crate) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
 }
 
 /// Returns the causes in the last event of a pod, if it is a warning.
-pub(crate) fn last_warning(events: &[Event]) -> Reason {
-    let Some(warning) = current_warning(events) else { return Reason::default() };
+pub(crate) fn last_warning(events: &[Event]) -> WaitReason {
+    let Some(warning) = current_warning(events) else { return WaitReason::default() };
     match network_error(warning) {
-        Some(error) => Reason::from("the CNI plugin on its node is failing").because(short(error)),
+        Some(error) => WaitReason::from("the CNI plugin on its node is failing").because(short(error)),
         None => short(without_preamble(warning.message.as_deref().unwrap_or_default())).into(),
     }
 }
@@ -126,7 +126,7 @@ fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
         return Some(format!("{name} is being replaced").into());
     }
     let reason = waiting(pod).map(|reason| format!(" ({reason})")).unwrap_or_default();
-    Some(Reason::from(format!("{name} is not Ready{since}{reason}")).because(causes(pod)))
+    Some(WaitReason::from(format!("{name} is not Ready{since}{reason}")).because(causes(pod)))
 }
 
 /// Returns why a container of the pod is waiting, e.g. `CrashLoopBackOff`. The pod's phase does not
@@ -149,7 +149,7 @@ pub(super) fn waiting_container(pod: &Pod) -> Option<(&str, &ContainerStatus)> {
 }
 
 /// Returns the causes for a pod that is not Ready, the most direct one first.
-pub(crate) fn causes(pod: &Pod) -> Reason {
+pub(crate) fn causes(pod: &Pod) -> WaitReason {
     if let Some(why) = unschedulable(pod) {
         return why.into();
     }
@@ -158,7 +158,7 @@ pub(crate) fn causes(pod: &Pod) -> Reason {
         let reason = waiting.reason.as_deref()?;
         let message = waiting.message.as_deref().map(short).filter(|message| !message.is_empty());
         Some(match reason {
-            _ if STARTING.contains(&reason) => Reason::default(),
+            _ if STARTING.contains(&reason) => WaitReason::default(),
             _ if NO_IMAGE.contains(&reason) => {
                 let image = format!("image {} cannot be pulled", container.image);
                 [Some(image), message].into_iter().flatten().collect()

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Class, Failure, WaitReason};
 use runtime::port::{Command, Output, ShellError};
 
 use crate::components::component::{self, SERVER};
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::components::etcd::member::{self, MANIFESTS, MemberSearch};
 use crate::document;
 use crate::host::{Host, containers, failure, flags, is_away, rancher};
@@ -20,15 +20,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
     /// The component does not run, or accepts no connection.
-    Silent(Reason),
+    Silent(WaitReason),
     /// The component runs, but does not serve requests.
-    Failing(Reason),
+    Failing(WaitReason),
     /// The member serves requests, but etcd has an alarm.
-    Alarm(Reason),
+    Alarm(WaitReason),
     /// The host does not answer.
-    Unreachable(Reason),
+    Unreachable(WaitReason),
     /// The host answers, but kup cannot ask the component there.
-    Unknown(Reason),
+    Unknown(WaitReason),
 }
 
 impl From<ShellError> for Symptom {
@@ -41,7 +41,7 @@ impl From<ShellError> for Symptom {
 /// Asks the member of a host, and returns it if it is healthy. etcdctl reads a key through the leader. A member answers this only
 /// if it votes, belongs to a quorum, and has applied all committed entries. So a healthy member is also current.
 /// <https://etcd.io/docs/v3.6/learning/api_guarantees/#linearizability>
-pub(crate) async fn member(host: Host) -> Result<Etcd, Symptom> {
+pub(crate) async fn member(host: Host) -> Result<EtcdClient, Symptom> {
     let ask = async {
         let member = match member::find(&*host.shell, host.node.as_deref()).await? {
             MemberSearch::Member(member) => member,
@@ -51,7 +51,7 @@ pub(crate) async fn member(host: Host) -> Result<Etcd, Symptom> {
             MemberSearch::NoClient => return Err(unknown(&containers::no_client(&host))),
             MemberSearch::Failed(output) => return Err(unknown(&failure::classify("crictl ps", &output))),
         };
-        let etcd = Etcd { host: host.clone(), member };
+        let etcd = EtcdClient { host: host.clone(), member };
         let health = etcd.own_health().await.map_err(|failure| unknown(&failure))?;
         match health.error() {
             None => Ok(etcd),
@@ -111,7 +111,7 @@ async fn at_address(host: &Host, address: &str) -> Result<(), Symptom> {
         // The server has answered curl, so kubectl has a problem of its own. A server without kubeadm has no admin.conf.
         Err(Symptom::Silent(_) | Symptom::Unknown(_)) if is_refused => Ok(()),
         Err(Symptom::Silent(cause) | Symptom::Unknown(cause)) => {
-            let advice = Reason::from(format!("cannot run curl on {}; install it", host.name));
+            let advice = WaitReason::from(format!("cannot run curl on {}; install it", host.name));
             Err(Symptom::Unknown(advice.because(cause)))
         }
         answer => answer,
@@ -123,7 +123,7 @@ fn from_kubectl(output: &Output) -> Result<(), Symptom> {
     if output.ok() {
         return Ok(());
     }
-    let cause = Reason::from(failure::tail(&output.stderr).lines().last().unwrap_or_default());
+    let cause = WaitReason::from(failure::tail(&output.stderr).lines().last().unwrap_or_default());
     Err(match output.stderr.contains("Error from server (InternalError)") {
         true => Symptom::Failing(cause),
         false if failure::is_missing(output) => Symptom::Unknown(cause),

@@ -14,14 +14,14 @@ fn unseen(name: &str, kind: &str) -> Option<String> {
 
 /// Returns what is missing in the rollout of a DaemonSet. With `OnDelete`, the user updates the
 /// pods, so kup only waits until they are available. The pods of left-out nodes may be missing.
-pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Option<String> {
+pub(crate) fn daemon_set(set: &DaemonSet, excluded: usize) -> Option<String> {
     let name = api::full_name(&set.metadata);
     let status = set.status.as_ref().filter(|s| s.observed_generation >= set.metadata.generation);
     let Some(status) = status else { return unseen(&name, "DaemonSet") };
     let wanted = status.desired_number_scheduled;
     let by_hand = set.spec.update_strategy.as_ref().is_some_and(|s| s.type_.as_deref() == Some("OnDelete"));
     let updated = status.updated_number_scheduled.unwrap_or_default();
-    let needed = wanted.saturating_sub(i32::try_from(left_out).unwrap_or(i32::MAX));
+    let needed = wanted.saturating_sub(i32::try_from(excluded).unwrap_or(i32::MAX));
     if !by_hand && updated < needed {
         return Some(format!("DaemonSet {name}: {updated} of {wanted} pods are updated"));
     }
@@ -32,7 +32,7 @@ pub(crate) fn daemon_set(set: &DaemonSet, left_out: usize) -> Option<String> {
 /// Returns why a DaemonSet updates no more pods, if nodes that the run leaves out are the reason. The controller
 /// replaces no available pod while `maxUnavailable` pods are unavailable, and the pod of a dead node stays unavailable
 /// until the node is back or its Node object is deleted (kubernetes/kubernetes: pkg/controller/daemon/update.go).
-pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
+pub(crate) fn held_up(set: &DaemonSet, excluded: &[String]) -> Option<String> {
     let status = set.status.as_ref().filter(|s| s.observed_generation >= set.metadata.generation)?;
     let wanted = status.desired_number_scheduled;
     let updated = status.updated_number_scheduled.unwrap_or(0);
@@ -40,12 +40,12 @@ pub(crate) fn held_up(set: &DaemonSet, left_out: &[String]) -> Option<String> {
     let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let most =
         rolling.and_then(|rolling| api::pod_count(rolling.max_unavailable.as_ref()?, wanted)).unwrap_or(1);
-    let is_down = usize::try_from(unavailable).is_ok_and(|pods| (1..=left_out.len()).contains(&pods));
+    let is_down = usize::try_from(unavailable).is_ok_and(|pods| (1..=excluded.len()).contains(&pods));
     (updated < wanted && is_down && unavailable >= most).then(|| {
         format!(
             "DaemonSet {}: {updated} of {wanted} pods are updated. The rest are updated when {} is back or deleted",
             api::full_name(&set.metadata),
-            left_out.join(", ")
+            excluded.join(", ")
         )
     })
 }
@@ -171,11 +171,11 @@ mod tests {
 
     #[test]
     fn a_dead_node_holds_up_a_daemon_set_if_it_uses_up_the_unavailable_pods() {
-        let reason = |spec: Json, updated: i32, available: i32, left_out: &[&str]| {
+        let reason = |spec: Json, updated: i32, available: i32, excluded: &[&str]| {
             let status = json!({ "observedGeneration": 2, "desiredNumberScheduled": 4, "currentNumberScheduled": 4,
                 "numberMisscheduled": 0, "numberReady": available, "updatedNumberScheduled": updated, "numberAvailable": available });
-            let left_out: Vec<String> = left_out.iter().map(|node| node.to_string()).collect();
-            held_up(&of(spec, status), &left_out)
+            let excluded: Vec<String> = excluded.iter().map(|node| node.to_string()).collect();
+            held_up(&of(spec, status), &excluded)
         };
         let text = "DaemonSet n/x: 0 of 4 pods are updated. The rest are updated when w2 is back or deleted";
         assert_eq!(reason(json!({}), 0, 3, &["w2"]).as_deref(), Some(text));

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use engine::inventory::{Inventory, Node};
-use engine::law::{ServerProblem, Severity, is_server, takes_server_away};
+use engine::law::{ServerProblem, ServerSeverity, is_server, takes_server_away};
 use engine::plan::Plan;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use futures::future::join_all;
 use indexmap::IndexMap;
 use runtime::action::Context;
@@ -15,7 +15,7 @@ use runtime::port::Ports;
 use super::probe::{self, Symptom};
 use crate::api;
 use crate::components::component::SERVER;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::host::{Host, failure, rancher};
 use crate::verb::{Problem, Result, first_of};
 
@@ -26,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const START_SECONDS: u64 = 60;
 
 /// The problems by the name of the node. A member on a host that kup does not know has its own name.
-pub(crate) type Problems = IndexMap<String, ServerProblem>;
+pub(crate) type ServerProblems = IndexMap<String, ServerProblem>;
 
 /// What the API shows. It decides between the possible meanings of a missing answer.
 pub(crate) struct ApiView<'a> {
@@ -56,7 +56,7 @@ pub(crate) async fn ask(
     inventory: &Inventory,
     nodes: &[&Node],
     api: &ApiView<'_>,
-) -> Problems {
+) -> ServerProblems {
     let answers = Answers::of(ports, inventory, nodes).await;
     let mut problems = answers.problems(api);
     for (name, problem) in answers.other_members().await {
@@ -94,11 +94,11 @@ pub(crate) async fn check_one(cx: &Context, node: &Node) -> Problem {
 /// Returns the reason of a wait whose request has failed. If the API fails for long and the cluster has only one server, this
 /// asks that server for the cause. One of several servers can fail because of the others. `since` keeps the second of the first
 /// error.
-pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Option<u64>) -> Reason {
+pub(crate) async fn explain_outage(cx: &Context, reason: WaitReason, since: &mut Option<u64>) -> WaitReason {
     let is_of_api = reason
-        .culprit
+        .root_cause
         .as_ref()
-        .is_some_and(|culprit| culprit.kind == engine::problem::culprit::Kind::Cluster);
+        .is_some_and(|root_cause| root_cause.kind == engine::problem::root_cause::RootCauseKind::Cluster);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
     let now = cx.ports.clock.wall().as_secs();
     // An expired certificate or a missing right is the cause itself.
@@ -112,7 +112,7 @@ pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Opt
 
     let view = ApiView { answers: false, is_down: &|_| false };
     let mut problems = Answers::of(&cx.ports, &cx.inventory, &nodes).await.problems(&view);
-    problems.retain(|_, problem| problem.severity != Severity::Unknown);
+    problems.retain(|_, problem| problem.severity != ServerSeverity::Unknown);
     reason.because(worst(problems).unwrap_or_default())
 }
 
@@ -163,7 +163,7 @@ fn blind_spots(inventory: &Inventory) -> Vec<String> {
 
 /// The answers of some servers.
 struct Answers<'n> {
-    members: Vec<(&'n Node, Result<Etcd, Symptom>)>,
+    members: Vec<(&'n Node, Result<EtcdClient, Symptom>)>,
     api_servers: Vec<(&'n Node, Result<(), Symptom>)>,
 }
 
@@ -186,7 +186,7 @@ impl<'n> Answers<'n> {
 
     /// Returns the worst problem of each server. Answers that contradict other evidence prove nothing: kup may use the wrong
     /// address or certificate. They must not look like a broken server, which a step may take away to repair it.
-    fn problems(&self, api: &ApiView<'_>) -> Problems {
+    fn problems(&self, api: &ApiView<'_>) -> ServerProblems {
         let symptoms = || self.members.iter().filter_map(|(_, answer)| answer.as_ref().err());
         let has_healthy_member = symptoms().count() < self.members.len();
         let has_quorum = has_healthy_member || self.api_servers.iter().any(|(_, answer)| answer.is_ok());
@@ -194,24 +194,24 @@ impl<'n> Answers<'n> {
         let doubts_members = has_quorum && 2 * lost.count() >= self.members.len();
         let is_silent = |answer: &Result<(), Symptom>| matches!(answer, Err(Symptom::Silent(_)));
         let doubts_servers = api.answers && self.api_servers.iter().all(|(_, answer)| is_silent(answer));
-        let mut problems = Problems::new();
+        let mut problems = ServerProblems::new();
         for (node, answer) in &self.members {
             let Err(symptom) = answer else { continue };
             let severity = match symptom {
-                Symptom::Silent(_) | Symptom::Failing(_) if doubts_members => Severity::Unknown,
-                Symptom::Silent(_) => Severity::Member,
-                Symptom::Failing(_) if has_healthy_member => Severity::Member,
-                Symptom::Failing(_) | Symptom::Alarm(_) => Severity::Etcd,
-                Symptom::Unreachable(_) | Symptom::Unknown(_) => Severity::Unknown,
+                Symptom::Silent(_) | Symptom::Failing(_) if doubts_members => ServerSeverity::Unknown,
+                Symptom::Silent(_) => ServerSeverity::Member,
+                Symptom::Failing(_) if has_healthy_member => ServerSeverity::Member,
+                Symptom::Failing(_) | Symptom::Alarm(_) => ServerSeverity::Etcd,
+                Symptom::Unreachable(_) | Symptom::Unknown(_) => ServerSeverity::Unknown,
             };
             add(&mut problems, &node.name, describe(node, "etcd", symptom, severity, api));
         }
         for (node, answer) in &self.api_servers {
             let Err(symptom) = answer else { continue };
             let severity = match symptom {
-                Symptom::Silent(_) if doubts_servers => Severity::Unknown,
-                Symptom::Silent(_) | Symptom::Failing(_) | Symptom::Alarm(_) => Severity::ApiServer,
-                Symptom::Unreachable(_) | Symptom::Unknown(_) => Severity::Unknown,
+                Symptom::Silent(_) if doubts_servers => ServerSeverity::Unknown,
+                Symptom::Silent(_) | Symptom::Failing(_) | Symptom::Alarm(_) => ServerSeverity::ApiServer,
+                Symptom::Unreachable(_) | Symptom::Unknown(_) => ServerSeverity::Unknown,
             };
             add(&mut problems, &node.name, describe(node, SERVER, symptom, severity, api));
         }
@@ -229,19 +229,19 @@ impl<'n> Answers<'n> {
             Ok(names) => {
                 let problem = |name: String| {
                     let reason = format!("etcd member {name} is not ready");
-                    (name, ServerProblem::new(Severity::Member, reason))
+                    (name, ServerProblem::new(ServerSeverity::Member, reason))
                 };
                 names.into_iter().map(problem).collect()
             }
             Err(failure) => {
-                let reason = Reason::from("kup cannot list the etcd members").because(failure.reason());
-                vec![("etcd".to_string(), ServerProblem::new(Severity::Unknown, reason))]
+                let reason = WaitReason::from("kup cannot list the etcd members").because(failure.reason());
+                vec![("etcd".to_string(), ServerProblem::new(ServerSeverity::Unknown, reason))]
             }
         }
     }
 
     /// Returns the names of the unhealthy members, if the answers of the known hosts do not explain all of them.
-    async fn unhealthy_others(&self, etcd: &Etcd) -> Result<Vec<String>> {
+    async fn unhealthy_others(&self, etcd: &EtcdClient) -> Result<Vec<String>> {
         let members = etcd.members().await?;
         if members.len() <= self.members.len() {
             return Ok(Vec::new());
@@ -269,20 +269,20 @@ fn describe(
     node: &Node,
     component: &str,
     symptom: &Symptom,
-    severity: Severity,
+    severity: ServerSeverity,
     api: &ApiView<'_>,
 ) -> ServerProblem {
     let name = &node.name;
     // A host that refuses the login has answered.
-    let is_down = matches!(symptom, Symptom::Unreachable(cause) if cause.culprit.as_ref().is_none_or(|known| known.is_down));
-    let culprit = Culprit { is_down, ..Culprit::node(name) };
+    let is_down = matches!(symptom, Symptom::Unreachable(cause) if cause.root_cause.as_ref().is_none_or(|known| known.is_down));
+    let root_cause = RootCause { is_down, ..RootCause::node(name) };
 
     let (text, cause) = match symptom {
         Symptom::Unreachable(_) if (api.is_down)(node) => {
-            let severity = if node.etcd { Severity::Member } else { Severity::ApiServer };
+            let severity = if node.etcd { ServerSeverity::Member } else { ServerSeverity::ApiServer };
             return ServerProblem::new(
                 severity,
-                Reason::from(format!("{name} is not ready")).blaming(culprit),
+                WaitReason::from(format!("{name} is not ready")).blaming(root_cause),
             );
         }
         Symptom::Unknown(cause) => (format!("kup cannot check {component} on {name}"), cause),
@@ -291,18 +291,18 @@ fn describe(
         | Symptom::Alarm(cause)
         | Symptom::Unreachable(cause) => (format!("{component} on {name} is not ready"), cause),
     };
-    ServerProblem::new(severity, Reason::from(text).because(cause.clone()).blaming(culprit))
+    ServerProblem::new(severity, WaitReason::from(text).because(cause.clone()).blaming(root_cause))
 }
 
 /// Adds a problem of a server, unless it has one that is as bad.
-fn add(problems: &mut Problems, name: &str, problem: ServerProblem) {
+fn add(problems: &mut ServerProblems, name: &str, problem: ServerProblem) {
     if problems.get(name).is_none_or(|known| known.severity < problem.severity) {
         problems.insert(name.to_string(), problem);
     }
 }
 
 /// Returns the first one of the worst problems.
-fn worst(problems: Problems) -> Problem {
+fn worst(problems: ServerProblems) -> Problem {
     let worst = problems.into_values().min_by_key(|problem| std::cmp::Reverse(problem.severity));
     worst.map(|problem| problem.reason)
 }

@@ -300,7 +300,7 @@ async fn state(host: &Host, unit: &str) -> Result<Option<Properties>, ShellError
             host: host.name.clone(),
             reason: failure::tail(&failure::said(&output)),
             by_hand: String::new(),
-            obstacle: runtime::port::Obstacle::NoAnswer,
+            obstacle: runtime::port::SshObstacle::NoAnswer,
         }),
         "not-found" => Ok(None),
         _ => Ok(Some(Properties(output.stdout))),

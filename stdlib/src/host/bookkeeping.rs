@@ -1,6 +1,6 @@
 //! Recognizes the commands that only manage kup's own files and transient units on a node.
 
-use engine::sent::{Port, Sent};
+use engine::sent_commands::{Port, Sent};
 
 use super::{FOLDER, background};
 

@@ -11,7 +11,7 @@ use crate::host::Host;
 use crate::host::failure::{self, is_missing};
 use crate::verb::Result;
 
-/// The namespace of the components. An application may also have a container named `etcd`.
+/// The namespace of the components. A workload may also have a container named `etcd`.
 const NAMESPACE: &str = "kube-system";
 
 /// The command-line client that reached a container.

@@ -2,13 +2,13 @@
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
 pub use dsl::printed::printable;
-use engine::problem::{Advice, Class, Culprit, Failure, Remedy};
+use engine::problem::{Advice, Class, Failure, Remedy, RootCause};
 use runtime::credentials::mask;
-use runtime::port::{Obstacle, Output, ShellError, advice};
+use runtime::port::{Output, ShellError, SshObstacle, advice};
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
-use crate::host::cause;
+use crate::host::log_cause;
 use crate::verb::Result;
 
 /// A known failure of a tool.
@@ -127,19 +127,21 @@ pub fn shell(error: &ShellError) -> Failure {
         ShellError::Unreachable { host, by_hand, obstacle, .. } => {
             // The scheduler knows which node has this name for ssh.
             let failure = match obstacle {
-                Obstacle::NoAnswer | Obstacle::UnknownName => {
-                    Failure::transient(text).blaming(Culprit::node(host).down())
+                SshObstacle::NoAnswer | SshObstacle::UnknownName => {
+                    Failure::transient(text).blaming(RootCause::node(host).down())
                 }
-                Obstacle::Login { .. } => Failure::transient(text).blaming(Culprit::node(host)),
-                Obstacle::UnknownKey
-                | Obstacle::DiscardedKey
-                | Obstacle::CShell
-                | Obstacle::ChangedKey { .. } => Failure::last(text).blaming(Culprit::node(host).lasting()),
+                SshObstacle::Login { .. } => Failure::transient(text).blaming(RootCause::node(host)),
+                SshObstacle::UnknownKey
+                | SshObstacle::DiscardedKey
+                | SshObstacle::CShell
+                | SshObstacle::ChangedKey { .. } => {
+                    Failure::last(text).blaming(RootCause::node(host).lasting())
+                }
             };
             let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
             Failure { unreachable: true, ..failure.with_hint(hint) }
         }
-        ShellError::Lost { host, .. } => Failure::unknown(text).blaming(Culprit::node(host).down()),
+        ShellError::Lost { host, .. } => Failure::unknown(text).blaming(RootCause::node(host).down()),
         ShellError::Refused(_) => Failure::last(text),
     }
 }
@@ -209,7 +211,7 @@ const CHARS: usize = 4000;
 pub fn tail(text: &str) -> String {
     let clean = mask(&printable(text)).into_owned();
     let end = last_lines(&clean);
-    let earlier = cause::decisive_line(&clean).filter(|decisive| !end.contains(decisive));
+    let earlier = log_cause::decisive_line(&clean).filter(|decisive| !end.contains(decisive));
     match earlier.and_then(|decisive| clean.lines().rfind(|line| line.contains(decisive))) {
         Some(line) if line.len() <= CHARS => format!("{line}\n...\n{end}"),
         Some(_) | None => end,

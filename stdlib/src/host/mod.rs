@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use dsl::value::{LOCAL, Value};
-use engine::inventory::{Node, PackageManager, Program};
-use engine::problem::{Awaited, Culprit, Failure, Reason};
+use engine::inventory::{InstalledBinary, Node, PackageManager};
+use engine::problem::{Awaited, Failure, RootCause, WaitReason};
 use futures::StreamExt;
 use runtime::action::Context;
 use runtime::port::{Command, Output, Ports, Shell, ShellError};
@@ -15,14 +15,14 @@ use crate::verb::Result;
 pub mod background;
 pub mod binary;
 pub mod bookkeeping;
-pub mod cause;
 pub(crate) mod containers;
 pub(crate) mod dns;
 pub(crate) mod facts;
 pub mod failure;
 pub mod flags;
-pub mod freshness;
 pub(crate) mod hash;
+pub mod log_cause;
+pub mod needs_restart;
 pub(crate) mod pod_log;
 pub(crate) mod pod_volume;
 pub(crate) mod quote;
@@ -107,7 +107,7 @@ impl Host {
     }
 
     /// Returns a program of Kubernetes, if it is a plain file on this host.
-    pub(crate) fn program(&self, name: &str) -> Option<&Program> {
+    pub(crate) fn program(&self, name: &str) -> Option<&InstalledBinary> {
         self.node.as_ref()?.programs.get(name)
     }
 
@@ -142,7 +142,7 @@ impl Host {
     }
 
     /// Returns the answer of the host, or why the step waits for it if the host is away.
-    pub fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>> {
+    pub fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, WaitReason>> {
         match result {
             Ok(answer) => Ok(Ok(answer)),
             Err(error) if is_away(&error) => Ok(Err(self.no_answer())),
@@ -151,9 +151,10 @@ impl Host {
     }
 
     /// Returns the reason for waiting while the host is away. With it, the run looks whether the node has left the cluster.
-    pub(crate) fn no_answer(&self) -> Reason {
-        let reason = Reason::from(format!("waiting for {} to respond", self.name)).awaiting(Awaited::Host);
-        reason.blaming(Culprit::node(&self.name).down())
+    pub(crate) fn no_answer(&self) -> WaitReason {
+        let reason =
+            WaitReason::from(format!("waiting for {} to respond", self.name)).awaiting(Awaited::Host);
+        reason.blaming(RootCause::node(&self.name).down())
     }
 
     /// Runs a command and returns its output, regardless of the exit code. Fails if a read-only command broke down.

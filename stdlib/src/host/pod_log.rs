@@ -1,13 +1,13 @@
 //! Reads the logs of pods from the files on their node. This also works while the API does not answer.
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use jiff::Timestamp;
 use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
 use runtime::port::Command;
 
-use crate::host::{Host, cause};
+use crate::host::{Host, log_cause};
 use crate::scripts;
 
 /// Returns the end of the logs of a pod. The log only explains a problem, so errors are ignored.
@@ -19,7 +19,7 @@ pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
     host.run(command).await.or_log().map(|output| output.stdout).unwrap_or_default()
 }
 
-/// Adds the log of a system pod to the run's log if the current step fails. That of an application can contain user data.
+/// Adds the log of a system pod to the run's log if the current step fails. That of a workload can contain user data.
 pub(crate) fn log_on_failure(host: &Host, namespace: &str, pod: &str) {
     if host.has_systemd() {
         logs::on_failure(node_log(host, namespace, pod));
@@ -65,11 +65,11 @@ pub(crate) fn last_before(log: &str, end: i64, most: usize) -> String {
 }
 
 /// Returns the error with which a component of the control plane has ended; empty if its log has none.
-pub(crate) async fn of_component(host: &Host, component: &str) -> Reason {
+pub(crate) async fn of_component(host: &Host, component: &str) -> WaitReason {
     let pod = format!("{component}-{}", host.name);
     log_on_failure(host, "kube-system", &pod);
     let log = read(host, "kube-system", &pod).await;
-    cause::quoted(cause::fatal_line(&log))
+    log_cause::quoted(log_cause::fatal_line(&log))
 }
 
 #[cfg(test)]
@@ -81,7 +81,7 @@ mod tests {
         let log = "2026-12-28T18:10:00.5+01:00 stderr F Error: no route to host\n\
                    2026-12-28T18:16:08.7+01:00 stderr F error: no such file\n";
         let last = since(log, "2026-12-28T17:16:08Z".parse().unwrap());
-        assert_eq!(cause::decisive_line(&last), Some("no such file"));
+        assert_eq!(log_cause::decisive_line(&last), Some("no such file"));
 
         let crash: Timestamp = "2026-12-28T17:10:00Z".parse().unwrap();
         assert_eq!(last_before(log, crash.as_second(), 5), "Error: no route to host");

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::dated_table::{DatedTable, table};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, HostFacts, Query};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -15,10 +15,10 @@ pub(crate) struct Table {
     pub(crate) newest: Minor,
     pub(crate) runtime: Vec<Runtime>,
     pub(crate) archive: Vec<Archive>,
-    pub(crate) step: Vec<Step>,
+    pub(crate) step: Vec<RuntimeHop>,
     pub(crate) need: Vec<Need>,
     pub(crate) broken_setting: Vec<BrokenSetting>,
-    pub(crate) removed: Vec<Removed>,
+    pub(crate) removed: Vec<RemovedFeatures>,
 }
 
 pub(crate) static TABLE: DatedTable<Table> = table!("runtimes.toml");
@@ -46,7 +46,7 @@ pub(crate) struct Runtime {
     #[serde(default)]
     pub(crate) has_ctr: bool,
     /// `None` if kup cannot upgrade it.
-    pub(crate) upgrade: Option<Upgrade>,
+    pub(crate) upgrade: Option<UpgradeRule>,
 }
 
 /// Where a runtime stores its images: a key in a TOML file, or else the default.
@@ -61,7 +61,7 @@ struct Images {
 /// How the releases of a runtime follow each other.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Upgrade {
+pub(crate) enum UpgradeRule {
     /// The table has the supported steps.
     BySteps,
     /// It has the minor version of Kubernetes, and a package repository for each one.
@@ -78,7 +78,7 @@ pub(crate) struct Archive {
 
 /// A minor version of a runtime, and those from which a node may come.
 #[derive(Deserialize)]
-pub(crate) struct Step {
+pub(crate) struct RuntimeHop {
     pub(crate) runtime: String,
     pub(crate) to: String,
     pub(crate) from: Vec<String>,
@@ -94,14 +94,14 @@ pub(crate) struct Need {
     /// The row only applies to nodes with an older kubelet.
     pub(crate) kubelet_below: Option<Minor>,
     pub(crate) from: Minor,
-    pub(crate) weight: Weight,
+    pub(crate) weight: AgeSeverity,
     pub(crate) what: String,
 }
 
 /// How much it matters that a runtime is too old. The most serious one comes first.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Weight {
+pub(crate) enum AgeSeverity {
     Refuse,
     Warning,
     Note,
@@ -122,7 +122,7 @@ pub(crate) struct BrokenSetting {
 
 /// The deprecated features that containerd lacks from a release on.
 #[derive(Deserialize)]
-pub(crate) struct Removed {
+pub(crate) struct RemovedFeatures {
     pub(crate) from: String,
     pub(crate) ids: Vec<String>,
 }
@@ -164,7 +164,7 @@ impl Runtime {
     }
 
     /// Returns the folder of the images on a node.
-    pub(crate) fn images(&self, facts: &Facts) -> String {
+    pub(crate) fn images(&self, facts: &HostFacts) -> String {
         let text = self.images.file.as_deref().map_or("", |file| facts.of(file));
         let file: Json = toml::from_str(text).unwrap_or_default();
 

@@ -1,11 +1,11 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Class, Failure, WaitReason};
 use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
 use runtime::port::{Command, Output};
 
-use crate::host::{Host, cause, failure, runtimes};
+use crate::host::{Host, failure, log_cause, runtimes};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
@@ -31,25 +31,25 @@ pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> F
 }
 
 /// Returns the error with which the last process of a unit has failed; empty if there is none.
-pub(crate) async fn last_error(host: &Host, unit: &str) -> Reason {
+pub(crate) async fn last_error(host: &Host, unit: &str) -> WaitReason {
     let error = read(host, unit).await.map(|journal| last_process(&journal).1).unwrap_or_default();
     let cause = runtime_error(host, &error.to_string()).await;
     error.because(cause)
 }
 
 /// Returns the error of the container runtime, if the error of a kubelet says that it cannot use it; otherwise it is empty.
-async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
+async fn runtime_error(host: &Host, kubelet_error: &str) -> WaitReason {
     let Some(node) = host.node.as_ref().filter(|_| kubelet_error.contains("CRI v1")) else {
-        return Reason::default();
+        return WaitReason::default();
     };
     match runtimes::units(node).first() {
         Some(unit) => start_error(host, unit).await,
-        None => Reason::default(),
+        None => WaitReason::default(),
     }
 }
 
 /// Returns the error of the last start of a container runtime; empty if its journal has none.
-pub(crate) async fn start_error(host: &Host, unit: &str) -> Reason {
+pub(crate) async fn start_error(host: &Host, unit: &str) -> WaitReason {
     let journal = read(host, unit).await.unwrap_or_default();
     let error = error_of_runtime(&journal).map(failure::printable);
     error.map(|error| format!("{unit} logged: {error}")).into_iter().collect()
@@ -111,7 +111,7 @@ fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
 }
 
 /// Returns the last lines of the start that has failed, and its error. If none has failed, returns the end of the last start.
-fn last_process(journal: &str) -> (String, Reason) {
+fn last_process(journal: &str) -> (String, WaitReason) {
     let lines: Vec<&str> = journal.lines().collect();
     let exit = last_exit(&lines);
     let end = exit.map_or(lines.len(), |exit| exit + 1);
@@ -122,12 +122,12 @@ fn last_process(journal: &str) -> (String, Reason) {
         _ if exit.is_none() => None,
         // A command such as `ExecStartPre` prints little, and not in the form of Kubernetes.
         [.., last, exit] if exit.contains(COMMAND_EXITED) && !is_of_systemd(last) => {
-            cause::decisive_line(&text).or(Some(*last))
+            log_cause::decisive_line(&text).or(Some(*last))
         }
         [.., exit] if exit.contains(COMMAND_EXITED) => Some(*exit),
-        _ => cause::decisive_line(&text),
+        _ => log_cause::decisive_line(&text),
     };
-    let error = cause::quoted(error);
+    let error = log_cause::quoted(error);
     (text, error)
 }
 
@@ -212,13 +212,13 @@ mod tests {
                      kubelet.service: Control process exited, code=exited, status=1/FAILURE\n\
                      kubelet.service: Failed with result 'exit-code'.\nFailed to start kubelet.service.\n";
         let failure = explain(Failure::transient("no kubelet"), "kubelet", &format!("{old}{start}"));
-        assert_eq!(cause::chain(&failure), "no kubelet <- last error: this kubelet is not approved");
+        assert_eq!(log_cause::chain(&failure), "no kubelet <- last error: this kubelet is not approved");
 
         let failure = explain(
             Failure::transient("no kubelet"),
             "kubelet",
             &format!("{old}Starting kubelet.service..."),
         );
-        assert!(!cause::chain(&failure).contains("ContainerStatus"), "{failure:?}");
+        assert!(!log_cause::chain(&failure).contains("ContainerStatus"), "{failure:?}");
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::value::{LOCAL, Secret};
 use runtime::address::Address;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
@@ -13,13 +13,13 @@ pub mod ssh_list;
 
 /// A node in a hosts file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Host {
+pub struct HostEntry {
     /// The name; in a cluster, the name of the Kubernetes node.
     pub name: String,
     /// The destination for ssh.
     pub ssh: String,
     /// The roles that the hosts file gives to the node.
-    pub roles: Vec<Role>,
+    pub roles: Vec<HostRole>,
     /// Where to find the sudo password, if this host has a separate one.
     pub sudo_password: Option<Secret>,
     /// Labels for playbooks, in addition to those that the node has in a cluster.
@@ -31,7 +31,7 @@ pub struct Host {
 /// The role of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Role {
+pub enum HostRole {
     /// The host runs an apiserver.
     ControlPlane,
     /// The host runs an etcd member.
@@ -53,7 +53,7 @@ struct Entry {
     name: String,
     ssh: Option<String>,
     #[serde(default)]
-    roles: Vec<Role>,
+    roles: Vec<HostRole>,
     /// The raw value. If it is not a valid reference to a secret, it may be the password itself, so messages never quote it.
     sudo_password: Option<toml::Value>,
     #[serde(default)]
@@ -65,7 +65,7 @@ struct Entry {
 const FORMAT: &str = "start each host with `[[host]]` and `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` are optional";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
-pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
+pub fn parse(text: &str) -> Result<Vec<HostEntry>, Hinted> {
     if ansible::is_inventory(text) {
         let hint = "convert it with `kup hosts INVENTORY > hosts.toml`, and pass the new file";
         return Err(Hinted::new("this is an Ansible inventory, but kup expects a TOML hosts file", hint));
@@ -77,7 +77,7 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
     }
     let mut names = HashSet::new();
     let mut ways = HashMap::new();
-    let mut hosts: Vec<Host> = Vec::with_capacity(file.host.len());
+    let mut hosts: Vec<HostEntry> = Vec::with_capacity(file.host.len());
     for Entry { name, ssh, roles, sudo_password, labels, units } in file.host {
         check_name(&name)?;
         if !names.insert(name.clone()) {
@@ -97,7 +97,7 @@ pub fn parse(text: &str) -> Result<Vec<Host>, Hinted> {
             .transpose()?;
         check_labels(&name, &labels)?;
         check_units(&name, &units)?;
-        hosts.push(Host { name, ssh, roles, sudo_password, labels, units });
+        hosts.push(HostEntry { name, ssh, roles, sudo_password, labels, units });
     }
     Ok(hosts)
 }
@@ -195,14 +195,14 @@ mod tests {
             sudo_password = { env = "W1_SUDO" }
             "#,
         );
-        let cp1 = Host {
+        let cp1 = HostEntry {
             name: "cp1".into(),
             ssh: "root@cp1.example".into(),
-            roles: vec![Role::ControlPlane, Role::Etcd],
-            ..Host::default()
+            roles: vec![HostRole::ControlPlane, HostRole::Etcd],
+            ..HostEntry::default()
         };
         let sudo_password = Some(Secret::Env("W1_SUDO".into()));
-        let w1 = Host { name: "w1".into(), ssh: "w1".into(), sudo_password, ..Host::default() };
+        let w1 = HostEntry { name: "w1".into(), ssh: "w1".into(), sudo_password, ..HostEntry::default() };
         assert_eq!(hosts, Ok(vec![cp1, w1]));
     }
 

@@ -2,15 +2,15 @@
 
 use std::net::IpAddr;
 
-use super::{Host, Role, check_name, check_ssh};
+use super::{HostEntry, HostRole, check_name, check_ssh};
 
 /// The words for a node's addresses, which only the API can resolve.
 const PLACEHOLDERS: [&str; 6] =
     ["InternalIP", "ExternalIP", "InternalDNS", "ExternalDNS", "Hostname", "Name"];
 
 /// Parses the list. Each host is named after its address.
-pub fn parse(list: &str) -> Result<Vec<Host>, String> {
-    let mut hosts: Vec<Host> = Vec::new();
+pub fn parse(list: &str) -> Result<Vec<HostEntry>, String> {
+    let mut hosts: Vec<HostEntry> = Vec::new();
     for written in list.split(',').map(str::trim) {
         let (user, address, port) = split(written);
         if let Some(word) = PLACEHOLDERS.iter().find(|word| address.contains(**word)) {
@@ -29,7 +29,7 @@ pub fn parse(list: &str) -> Result<Vec<Host>, String> {
         if hosts.iter().any(|host| host.name == name) {
             return Err(format!("`{address}` appears twice in `--ssh`"));
         }
-        hosts.push(Host { name, ssh, roles: vec![Role::ControlPlane], ..Host::default() });
+        hosts.push(HostEntry { name, ssh, roles: vec![HostRole::ControlPlane], ..HostEntry::default() });
     }
     Ok(hosts)
 }

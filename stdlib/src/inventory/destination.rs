@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use runtime::address::Address;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::port::Ports;
 
 use super::error::{self, InventoryError};
 use super::listing::{ListedNode, list};
-use crate::hosts::{Host, check_ssh};
+use crate::hosts::{HostEntry, check_ssh};
 
 /// The word for the name of a node. The other words are the types of its addresses, such as `InternalIP`.
 const NAME: &str = "Name";
@@ -25,9 +25,9 @@ impl ListedNode {
 pub async fn hosts_at(
     ports: &Ports,
     destination: &str,
-    mut hosts: Vec<Host>,
+    mut hosts: Vec<HostEntry>,
     without: &[String],
-) -> Result<Vec<Host>, InventoryError> {
+) -> Result<Vec<HostEntry>, InventoryError> {
     let Some(kube) = &ports.kube else {
         return Err(error::with_hint("`--ssh` needs a cluster", "provide a kubeconfig, or omit `--ssh`"));
     };
@@ -43,7 +43,7 @@ pub async fn hosts_at(
 
     let found = destinations(&nodes, destination).map_err(error::of)?;
     for (node, ssh) in nodes.into_iter().zip(found) {
-        hosts.push(Host { name: node.name, ssh, ..Host::default() });
+        hosts.push(HostEntry { name: node.name, ssh, ..HostEntry::default() });
     }
     Ok(hosts)
 }

@@ -4,13 +4,13 @@ use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 use engine::selection::WORKERS;
 use indexmap::{IndexMap, IndexSet};
-use runtime::hinted::Hinted;
-use runtime::port::{Obstacle, WITHOUT_API, advice};
+use runtime::hinted_error::Hinted;
+use runtime::port::{SshObstacle, WITHOUT_API, advice};
 use thiserror::Error;
 
 use crate::checks::MOST_NAMED;
 use crate::components::component::SERVER;
-use crate::health::lost::{Absence, renewal_without};
+use crate::health::lost_node::{NodeAbsence, renewal_without};
 
 /// The number of unknown names that are compared with all nodes. A hosts file of another cluster may have thousands of hosts.
 const COMPARED: usize = 20;
@@ -48,11 +48,11 @@ pub struct UnreachableNode {
     /// Why kup could not reach it.
     pub reason: String,
     /// What is in the way.
-    pub obstacle: Obstacle,
+    pub obstacle: SshObstacle,
     /// The command with which the user can try the same connection; empty if there is none.
     pub by_hand: String,
     /// `None` unless the cluster has lost contact with it too.
-    pub absence: Option<Absence>,
+    pub absence: Option<NodeAbsence>,
 }
 
 /// Returns an error with its hint, which can be empty.
@@ -133,7 +133,7 @@ fn nearest<'i>(host: &str, inventory: &'i Inventory) -> Option<&'i str> {
 }
 
 /// Returns the error for a control plane node or an etcd member, which `--without` cannot leave out.
-pub(super) fn needed(inventory: &Inventory, name: &str, absence: Option<Absence>) -> InventoryError {
+pub(super) fn needed(inventory: &Inventory, name: &str, absence: Option<NodeAbsence>) -> InventoryError {
     let text = format!("node `{name}` cannot be excluded: the other nodes depend on it");
     let advice = absence.map(|absence| absence.advice(inventory, name));
     let advice = advice.or_else(|| renewal_without(inventory, &[name])).unwrap_or_default();
@@ -163,11 +163,11 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
         let node = &inventory.nodes[node];
         // Neither `--ssh` nor a hosts file has named this destination.
         let is_default = node.ssh == node.name && !node.outside_cluster && !inventory.cluster.is_empty();
-        if is_default && *obstacle == Obstacle::UnknownName {
+        if is_default && *obstacle == SshObstacle::UnknownName {
             hints.insert("to connect by IP address, add `--ssh USER@InternalIP` with your SSH user");
             continue;
         }
-        if is_default && matches!(obstacle, Obstacle::Login { .. }) {
+        if is_default && matches!(obstacle, SshObstacle::Login { .. }) {
             hints.insert("to use a different SSH user, add `--ssh USER@Name`");
         }
         others.push((obstacle, by_hand.as_str()));

@@ -12,7 +12,7 @@ use super::{cluster, order, roles};
 use crate::api;
 use crate::components::configuration::CLUSTER;
 use crate::components::installers::Installer;
-use crate::hosts::Role;
+use crate::hosts::HostRole;
 use crate::verb::Result;
 
 /// A cluster, as its API shows it.
@@ -32,7 +32,7 @@ pub struct ListedNode {
     /// The name of the node.
     pub name: String,
     /// The roles of the node.
-    pub roles: Vec<Role>,
+    pub roles: Vec<HostRole>,
     /// The addresses of the node, each after its type, such as `InternalIP`.
     pub addresses: Vec<(String, String)>,
 }
@@ -50,10 +50,10 @@ pub async fn list(kube: &kube::Client) -> Result<ClusterListing> {
     let mut addresses: HashMap<String, Vec<(String, String)>> = addresses.collect();
     let nodes = inventory.nodes.into_values().map(|node| {
         let roles = match (node.control_plane, node.etcd) {
-            (true, true) => vec![Role::ControlPlane, Role::Etcd],
-            (true, false) => vec![Role::ControlPlane],
-            (false, true) => vec![Role::Etcd],
-            (false, false) => vec![Role::Worker],
+            (true, true) => vec![HostRole::ControlPlane, HostRole::Etcd],
+            (true, false) => vec![HostRole::ControlPlane],
+            (false, true) => vec![HostRole::Etcd],
+            (false, false) => vec![HostRole::Worker],
         };
         ListedNode { addresses: addresses.remove(&node.name).unwrap_or_default(), name: node.name, roles }
     });
@@ -112,13 +112,13 @@ mod tests {
         }
         cluster.control_plane("cp1", "v1.33.4");
         let found = list(&cluster.client()).await.unwrap();
-        let node = |name: &str, roles: &[Role], address: &str| ListedNode {
+        let node = |name: &str, roles: &[HostRole], address: &str| ListedNode {
             name: name.to_string(),
             roles: roles.to_vec(),
             addresses: vec![("InternalIP".to_string(), address.to_string())],
         };
-        let cp1 = node("cp1", &[Role::ControlPlane, Role::Etcd], "10.0.0.3");
-        assert_eq!(found.nodes, [cp1, node("w1", &[Role::Worker], "10.0.0.2")]);
+        let cp1 = node("cp1", &[HostRole::ControlPlane, HostRole::Etcd], "10.0.0.3");
+        assert_eq!(found.nodes, [cp1, node("w1", &[HostRole::Worker], "10.0.0.2")]);
         assert_eq!(found.version, Some("v1.33.4".parse().unwrap()));
         assert!(found.next.unwrap().to_string().starts_with("v1.34."));
     }

@@ -7,11 +7,11 @@ use std::time::Duration;
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 use engine::law::{
-    LiveCluster, LiveServer, ServerProblem, Severity, has_only_tainted_workers, is_combined, is_server,
+    LiveCluster, LiveServer, ServerProblem, ServerSeverity, has_only_tainted_workers, is_combined, is_server,
 };
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Failure, RootCause, WaitReason};
 use k8s_openapi::api::core::v1::Pod;
-use runtime::action::{Ensured, Sources};
+use runtime::action::{Ensured, StateSources};
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 use runtime::throttling;
@@ -21,7 +21,7 @@ use super::presence::{LEFT, is_deleted};
 use crate::api::{self, LiveNode};
 use crate::components::component;
 use crate::health::heartbeat::{self, SilentNodes};
-use crate::health::servers::{self, ApiView, Problems};
+use crate::health::servers::{self, ApiView, ServerProblems};
 use crate::host::Host;
 use crate::scheduling::cordon::{CordonOwner, cordon_owner};
 use crate::verb::Result;
@@ -41,14 +41,14 @@ pub(super) async fn read(
     inventory: &Inventory,
     ports: &Ports,
     is_ensured: &Ensured<'_>,
-    sources: Sources,
+    sources: StateSources,
 ) -> Option<LiveCluster> {
     // No law is about hosts without a cluster.
     let Some(kube) = ports.kube.as_ref() else { return Some(LiveCluster::default()) };
     let Some((nodes, pods)) = retried(ports, || nodes_and_static_pods(kube)).await.or_log() else {
         return match sources {
-            Sources::Api => None,
-            Sources::Servers => Some(without_api(inventory, ports, is_ensured).await),
+            StateSources::Api => None,
+            StateSources::Servers => Some(without_api(inventory, ports, is_ensured).await),
         };
     };
     let (silent, versions) =
@@ -63,8 +63,8 @@ pub(super) async fn read(
     let is_replaced = |node: &Node| shown.has_left(node) && is_deleted(is_ensured, &node.name);
     // The servers come last, so that their answers are the newest.
     let mut problems = match sources {
-        Sources::Api => Problems::new(),
-        Sources::Servers => {
+        StateSources::Api => ServerProblems::new(),
+        StateSources::Servers => {
             let view =
                 ApiView { answers: true, is_down: &|node| shown.is_down(node) || shown.has_left(node) };
             ask_servers(inventory, ports, is_ensured, &view, &is_replaced).await
@@ -78,7 +78,7 @@ pub(super) async fn read(
 
 /// Adds the problems that the API shows for the nodes of the servers.
 fn add_node_problems(
-    problems: &mut Problems,
+    problems: &mut ServerProblems,
     inventory: &Inventory,
     shown: &Shown<'_>,
     is_replaced: &dyn Fn(&Node) -> bool,
@@ -86,15 +86,15 @@ fn add_node_problems(
     for node in inventory.nodes.values().filter(|node| is_server(node) && !node.outside_cluster) {
         if let Some(reason) = shown.problem(node).filter(|_| !is_replaced(node)) {
             let problem = ServerProblem::new(
-                Severity::Node,
-                Reason::from(reason.as_str()).blaming(Culprit::node(&node.name)),
+                ServerSeverity::Node,
+                WaitReason::from(reason.as_str()).blaming(RootCause::node(&node.name)),
             );
             // A node that has left has nothing more to answer.
             let known = problems.entry(node.name.clone()).or_insert(problem);
             if shown.has_left(node) {
-                let culprit = known.reason.culprit.take();
+                let root_cause = known.reason.root_cause.take();
                 known.reason = reason.into();
-                known.reason.culprit = culprit;
+                known.reason.root_cause = root_cause;
             }
         }
     }
@@ -114,7 +114,7 @@ async fn ask_servers(
     is_ensured: &Ensured<'_>,
     view: &ApiView<'_>,
     is_replaced: &(dyn Fn(&Node) -> bool + Sync),
-) -> Problems {
+) -> ServerProblems {
     let leaves_etcd = |node: &Node| node.outside_cluster && is_ensured(&format!("{LEFT}({})", node.name));
     let stays = |node: &&Node| is_server(node) && !is_replaced(node) && !leaves_etcd(node);
     let nodes: Vec<&Node> = inventory.nodes.values().filter(stays).collect();
@@ -124,7 +124,7 @@ async fn ask_servers(
 /// Returns a state that only has the servers.
 fn of_servers(
     inventory: &Inventory,
-    mut problems: Problems,
+    mut problems: ServerProblems,
     version: &dyn Fn(&Node) -> Option<Version>,
 ) -> LiveCluster {
     let mut cluster = LiveCluster::default();
@@ -276,7 +276,7 @@ mod tests {
 
     use super::*;
     use crate::testing::Cluster;
-    use crate::testing::servers::{self, State};
+    use crate::testing::servers::{self, ServerState};
 
     /// Changes the first condition of this type in an object.
     fn set_condition(cluster: &Cluster, path: &str, kind: &str, status: &str) {
@@ -308,12 +308,12 @@ mod tests {
     async fn reads_which_nodes_are_out_of_service() {
         let (cluster, mut inventory) = cluster().await;
         inventory.nodes["w3"].ready = false;
-        let live = async |states: [State; 3], ensured: &str| {
+        let live = async |states: [ServerState; 3], ensured: &str| {
             let fixture = servers::with(&[("cp1", states[0]), ("cp2", states[1]), ("cp3", states[2])]);
             let ports = fixture.ports(Some(&cluster));
-            read(&inventory, &ports, &|fact| fact == ensured, Sources::Servers).await.unwrap()
+            read(&inventory, &ports, &|fact| fact == ensured, StateSources::Servers).await.unwrap()
         };
-        let all = [State::Healthy; 3];
+        let all = [ServerState::Healthy; 3];
         let healthy = live(all, "").await;
         assert!(healthy.control_plane.iter().all(|server| server.version == "v1.33.4".parse().ok()));
         assert!(healthy.failed_workers.is_empty() && problems(healthy.clone()).is_empty());
@@ -330,27 +330,30 @@ mod tests {
             ["w2"],
             "w3 had failed before the run"
         );
-        let stopped = [State::Healthy, State::Healthy, State::StoppedMember];
+        let stopped = [ServerState::Healthy, ServerState::Healthy, ServerState::StoppedMember];
         assert_eq!(problems(live(stopped, "").await), ["cp2 is NotReady", "etcd on cp3 is not ready"]);
         cluster.remove("/api/v1/nodes/w1");
         assert_eq!(Vec::from_iter(live(all, "").await.workers), ["w2", "w3"]);
         cluster.remove("/api/v1/nodes/cp2");
         assert_eq!(problems(live(all, "").await), ["cp2 has left the cluster"]);
         assert_eq!(problems(live(all, "deleted(cp2)").await), [""; 0]);
-        let lost = [State::Healthy, State::Unreachable, State::Healthy];
+        let lost = [ServerState::Healthy, ServerState::Unreachable, ServerState::Healthy];
         assert_eq!(problems(live(lost, "deleted(cp2)").await), ["etcd member cp2 is not ready"]);
     }
 
     #[tokio::test]
     async fn the_servers_answer_while_the_api_does_not() {
         let (cluster, inventory) = cluster().await;
-        let fixture =
-            servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("cp3", State::StoppedMember)]);
+        let fixture = servers::with(&[
+            ("cp1", ServerState::Healthy),
+            ("cp2", ServerState::Healthy),
+            ("cp3", ServerState::StoppedMember),
+        ]);
         let ports = fixture.ports(Some(&cluster));
         cluster.down(true);
-        assert_eq!(read(&inventory, &ports, &|_| false, Sources::Api).await, None);
+        assert_eq!(read(&inventory, &ports, &|_| false, StateSources::Api).await, None);
         assert_eq!(fixture.sent(), "", "a step on a worker needs no answer of the servers");
-        let live = read(&inventory, &ports, &|_| false, Sources::Servers).await.unwrap();
+        let live = read(&inventory, &ports, &|_| false, StateSources::Servers).await.unwrap();
         assert!(live.is_api_silent);
         assert_eq!(problems(live), ["etcd on cp3 is not ready"]);
     }
@@ -360,12 +363,12 @@ mod tests {
         let (cluster, inventory) = cluster().await;
         cluster.lease("kube-node-lease", "w2", "2026-11-21T11:59:40.000000Z");
         let ports = servers::healthy(&[]).ports(Some(&cluster));
-        let live = read(&inventory, &ports, &|_| false, Sources::Api).await.unwrap();
+        let live = read(&inventory, &ports, &|_| false, StateSources::Api).await.unwrap();
         assert!(live.room.contains("w1") && !live.room.contains("w2") && live.missing_access.is_none());
         assert_eq!(Vec::from_iter(live.failed_workers), ["w2"]);
         let list = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
         cluster.answer(list, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
-        let live = read(&inventory, &ports, &|_| false, Sources::Api).await.unwrap();
+        let live = read(&inventory, &ports, &|_| false, StateSources::Api).await.unwrap();
         assert_eq!(live.missing_access.as_deref(), Some(heartbeat::MISSING_RIGHT));
     }
 }

@@ -16,7 +16,7 @@ use runtime::port::Ports;
 
 use crate::components::component::SERVER;
 use crate::components::etcd::member;
-use crate::hosts::{self, Host, Role};
+use crate::hosts::{self, HostEntry, HostRole};
 use crate::inventory::presence::is_deleted;
 use crate::release::RELEASES;
 use crate::verb::Result;
@@ -53,7 +53,7 @@ const ID_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads the cluster, the hosts file and every node except those in `without`. It changes nothing.
 pub async fn read(
     ports: &Ports,
-    hosts: Option<&[Host]>,
+    hosts: Option<&[HostEntry]>,
     without: &[String],
 ) -> Result<Inventory, InventoryError> {
     let (inventory, lost) = read_with_lost(ports, hosts, without).await?;
@@ -81,7 +81,7 @@ pub fn check_lost(
 #[runtime::boxed]
 pub async fn read_with_lost(
     ports: &Ports,
-    hosts: Option<&[Host]>,
+    hosts: Option<&[HostEntry]>,
     without: &[String],
 ) -> Result<(Inventory, Vec<UnreachableNode>), InventoryError> {
     read_for(ports, hosts, without, &|_| true).await
@@ -91,7 +91,7 @@ pub async fn read_with_lost(
 #[runtime::boxed]
 pub async fn read_for(
     ports: &Ports,
-    hosts: Option<&[Host]>,
+    hosts: Option<&[HostEntry]>,
     without: &[String],
     needs_login: &(dyn Fn(&Inventory) -> bool + Sync),
 ) -> Result<(Inventory, Vec<UnreachableNode>), InventoryError> {
@@ -120,7 +120,7 @@ pub async fn read_for(
         Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
         None => roles::Claims::default(),
     };
-    leave_out(&mut inventory, without, &machines, ports.clock.wall())?;
+    exclude(&mut inventory, without, &machines, ports.clock.wall())?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
     // If no node is a control plane, the provider manages the control plane and the nodes. kup then
     // only logs in to nodes if there is a hosts file.
@@ -363,9 +363,9 @@ pub(crate) fn is_gpu(resource: &str) -> bool {
 }
 
 /// Creates an inventory from a hosts file, without a cluster.
-fn bare(hosts: &[Host]) -> Inventory {
+fn bare(hosts: &[HostEntry]) -> Inventory {
     let nodes = hosts.iter().map(|host| {
-        let control_plane = host.roles.contains(&Role::ControlPlane);
+        let control_plane = host.roles.contains(&HostRole::ControlPlane);
         let node = Node { name: host.name.clone(), ssh: host.name.clone(), control_plane, ..Node::default() };
         (host.name.clone(), node)
     });
@@ -374,11 +374,12 @@ fn bare(hosts: &[Host]) -> Inventory {
 
 /// Adds the data of the hosts file to the nodes. A host of etcd does not have to be a node of the cluster. Neither does a
 /// control plane host, unless the cluster has API servers that need a kubelet.
-fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError> {
+fn join(inventory: &mut Inventory, hosts: &[HostEntry]) -> Result<(), InventoryError> {
     let has_pods = |node: &Node| node.apiserver.is_some() || node.kubelet.as_ref().is_some_and(is_combined);
     let needs_nodes = inventory.nodes.values().any(has_pods);
-    let is_for_nodes = |role: &Role| *role == Role::Worker || (*role == Role::ControlPlane && needs_nodes);
-    let is_stray = |host: &&Host| {
+    let is_for_nodes =
+        |role: &HostRole| *role == HostRole::Worker || (*role == HostRole::ControlPlane && needs_nodes);
+    let is_stray = |host: &&HostEntry| {
         !inventory.nodes.contains_key(&host.name)
             && (host.roles.is_empty() || host.roles.iter().any(is_for_nodes))
     };
@@ -386,12 +387,12 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
     error::expect_nodes("host", &strays, inventory)?;
     for host in hosts {
         let name = &host.name;
-        let control_plane = host.roles.contains(&Role::ControlPlane);
+        let control_plane = host.roles.contains(&HostRole::ControlPlane);
         let outside = || Node { name: name.clone(), control_plane, outside_cluster: true, ..Node::default() };
         let node = inventory.nodes.entry(name.clone()).or_insert_with(outside);
         node.ssh.clone_from(&host.ssh);
         node.sudo_password.clone_from(&host.sudo_password);
-        node.etcd |= host.roles.contains(&Role::Etcd);
+        node.etcd |= host.roles.contains(&HostRole::Etcd);
         for (key, value) in &host.labels {
             if let Some(own) = node.labels.insert(key.clone(), value.clone()).filter(|own| own != value) {
                 inventory.warnings.push(format!(
@@ -407,7 +408,7 @@ fn join(inventory: &mut Inventory, hosts: &[Host]) -> Result<(), InventoryError>
 
 /// Removes the nodes that the user leaves out. Only workers can be left out, because the cluster
 /// needs the others, and checks query each of them.
-fn leave_out(
+fn exclude(
     inventory: &mut Inventory,
     without: &[String],
     machines: &node_identity::Machines,
@@ -609,7 +610,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_workers_can_be_left_out() {
+    async fn only_workers_can_be_excluded() {
         let cluster = Cluster::new();
         for name in ["cp1", "w1", "w2"] {
             cluster.node(name, "v1.33.4", name == "cp1");

@@ -12,10 +12,10 @@ use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
 use runtime::action::Ensured;
 use runtime::failed_read::{OrLog, retried};
-use runtime::hinted::Hinted;
-use runtime::port::{Command, Obstacle, Ports, ShellError};
+use runtime::hinted_error::Hinted;
+use runtime::port::{Command, Ports, ShellError, SshObstacle};
 
-use crate::health::lost::{Absence, ready_condition};
+use crate::health::lost_node::{NodeAbsence, ready_condition};
 use crate::host::Host;
 use crate::inventory::error::{
     InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
@@ -76,8 +76,8 @@ impl HostIdentity {
         }
     }
 
-    pub(super) fn absence(&self, now: Duration) -> Option<Absence> {
-        Absence::of(self.condition.as_ref(), now)
+    pub(super) fn absence(&self, now: Duration) -> Option<NodeAbsence> {
+        NodeAbsence::of(self.condition.as_ref(), now)
     }
 
     /// Returns whether the node is now another machine than when the inventory was read.
@@ -280,7 +280,7 @@ pub async fn changed_nodes(
 async fn machine_id(ports: &Ports, node: &Node) -> Result<String> {
     match ask(ports, node).await {
         Ok(machine) => Ok(machine.machine_id),
-        Err(silent) if silent.obstacle == Obstacle::NoAnswer => Err(Failure::transient(silent.reason)),
+        Err(silent) if silent.obstacle == SshObstacle::NoAnswer => Err(Failure::transient(silent.reason)),
         Err(refused) => Err(Failure::last(refused.reason)),
     }
 }
@@ -391,7 +391,7 @@ async fn ask(ports: &Ports, node: &Node) -> Result<Node, UnreachableNode> {
     let silent = |reason: String| UnreachableNode {
         node: node.name.clone(),
         reason,
-        obstacle: Obstacle::NoAnswer,
+        obstacle: SshObstacle::NoAnswer,
         by_hand: String::new(),
         absence: None,
     };

@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
-use runtime::action::{Ensured, NodePresence, Sources};
+use runtime::action::{Ensured, NodePresence, StateSources};
 use runtime::port::Ports;
 
 use crate::api;
@@ -78,7 +78,7 @@ impl NodePresence for ApiPresence {
         inventory: &Inventory,
         ports: &Ports,
         is_ensured: &Ensured<'_>,
-        sources: Sources,
+        sources: StateSources,
     ) -> Option<LiveCluster> {
         live_cluster::read(inventory, ports, is_ensured, sources).await
     }

@@ -10,11 +10,11 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::port::{Command, Ports};
 
 use crate::host::failure;
-use crate::hosts::{Host, Role};
+use crate::hosts::{HostEntry, HostRole};
 use crate::inventory::error::{InventoryError, expect_none};
 use crate::verb::Result;
 use crate::{api, scripts};
@@ -29,10 +29,10 @@ const PROCESSES: [&str; 2] = ["kube-apiserver", "k3s-server"];
 const MANIFEST: &str = "kube-apiserver.yaml";
 
 /// The nodes that may be control planes by their label or the hosts file, although the API shows no apiserver there.
-pub(crate) type Claims = BTreeMap<String, Claim>;
+pub(crate) type Claims = BTreeMap<String, RoleEvidence>;
 
 /// The reasons to take a node for a control plane node.
-pub(crate) struct Claim {
+pub(crate) struct RoleEvidence {
     /// The control plane label of the node, if it has one.
     label: Option<&'static str>,
     /// Whether the hosts file gives the node the role control-plane; `None` if it gives no role.
@@ -67,19 +67,19 @@ pub fn etcd_servers(apiserver: &Pod) -> Vec<String> {
 pub(crate) fn weigh(
     inventory: &mut Inventory,
     serving: &BTreeSet<String>,
-    hosts: &[Host],
+    hosts: &[HostEntry],
 ) -> Result<Claims, InventoryError> {
-    let said: BTreeMap<&str, &[Role]> =
+    let said: BTreeMap<&str, &[HostRole]> =
         hosts.iter().map(|host| (host.name.as_str(), host.roles.as_slice())).collect();
     let mut claims = Claims::default();
     let mut against = Vec::new();
     for node in inventory.nodes.values_mut().filter(|node| !node.outside_cluster) {
         let hosts = match said.get(node.name.as_str()) {
             // Every node can be an etcd host, so the role etcd alone does not decide.
-            None | Some([] | [Role::Etcd]) => None,
-            Some(roles) => Some(roles.contains(&Role::ControlPlane)),
+            None | Some([] | [HostRole::Etcd]) => None,
+            Some(roles) => Some(roles.contains(&HostRole::ControlPlane)),
         };
-        let claim = Claim { label: label(node), hosts };
+        let claim = RoleEvidence { label: label(node), hosts };
         if serving.contains(&node.name) {
             node.control_plane = true;
             if hosts == Some(false) {
@@ -114,7 +114,7 @@ pub(crate) async fn settle(
     expect_none(join_all(problems).await.into_iter().flatten().collect())
 }
 
-impl Claim {
+impl RoleEvidence {
     /// Returns what is wrong if the node runs no apiserver. Nothing is wrong if the hosts file calls it a worker.
     fn without_apiserver(&self, node: &str) -> Option<Hinted> {
         match (self.hosts, self.label) {

@@ -14,7 +14,7 @@ use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfigu
 use crate::components::yaml::yaml;
 use crate::finding::KUBEADM_CONFIGURATION;
 use crate::host::{Host, facts, failure};
-use crate::packages::downloaded::{Answer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, Downloaded};
 use crate::verb::Result;
 
 /// Returns the images of a control plane, or `None` if the node has no kubeadm of this version that can list them.
@@ -30,19 +30,19 @@ pub(crate) async fn images(
     // Each upgrade converts the configuration, so the kubeadm of a later hop will get another one.
     let is_next = kept.version().is_none_or(|now| (now.minor..=now.minor + 1).contains(&to.minor));
     match kubeadm.ask(host, &args, &yaml(&configuration)).await? {
-        Answer::Accepted(said) => {
+        BinaryAnswer::Accepted(said) => {
             // A login script can print other lines.
             let is_image = |line: &&str| line.contains('/') && line.contains(':') && !line.contains(' ');
             let images: Vec<String> = said.stdout.lines().filter(is_image).map(String::from).collect();
             Ok(Some(images).filter(|images| !images.is_empty()))
         }
-        Answer::Refused(said) if is_next => {
+        BinaryAnswer::Refused(said) if is_next => {
             let text = format!("kubeadm {to} rejects the ClusterConfiguration: {}", cause(&said));
             let hint = "fix it: `kubectl -n kube-system edit configmap kubeadm-config`";
             Err(KUBEADM_CONFIGURATION.failure(text, hint).with_output(failure::tail(&said)))
         }
         // `download packages` has warned if the node cannot run a downloaded program.
-        Answer::Refused(_) | Answer::Unasked(_) => Ok(None),
+        BinaryAnswer::Refused(_) | BinaryAnswer::Unasked(_) => Ok(None),
     }
 }
 
@@ -76,8 +76,8 @@ pub(super) async fn validate(
     for node in nodes {
         let host = Host::named(cx, node);
         match Downloaded::installed(&host, "kubeadm").ask(&host, &args, &input).await {
-            Ok(Answer::Accepted(_)) => return Ok(()),
-            Ok(Answer::Refused(said)) => {
+            Ok(BinaryAnswer::Accepted(_)) => return Ok(()),
+            Ok(BinaryAnswer::Refused(said)) => {
                 let text =
                     format!("kubeadm on {} rejects the new {}: {}", node.name, kind.name, cause(&said));
                 let hint = format!(
@@ -89,7 +89,7 @@ pub(super) async fn validate(
                     .with_output(failure::tail(&said))
                     .for_certain());
             }
-            Ok(Answer::Unasked(_)) => {
+            Ok(BinaryAnswer::Unasked(_)) => {
                 let text = format!("{} cannot run kubeadm to validate the new {}", node.name, kind.name);
                 unasked =
                     Failure::last(text).with_hint("check that `sudo kubeadm version` works on that node");

@@ -17,7 +17,7 @@ use crate::dated_table::{DatedTable, table};
 use crate::finding::VERSION_SKEW;
 use crate::host::flags;
 use crate::kubeadm::expected_pod;
-use crate::kubeadm::upgrade::{self, Component};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::release::Dated;
 use crate::verb::Result;
 
@@ -68,7 +68,7 @@ impl Server {
 /// Lists the apiservers that run as static pods.
 pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>> {
     let pods = upgrade::static_pods(kube).await?.into_iter().filter(|pod| pod.name == "kube-apiserver");
-    let server = |pod: Component| {
+    let server = |pod: ControlPlanePod| {
         Some(Server { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
     };
     Ok(pods.filter_map(server).collect())
@@ -110,14 +110,14 @@ pub(crate) fn before(version: &Version) -> Minor {
 pub(crate) async fn configure(kube: &kube::Client, wanted: Option<Minor>, run: &str) -> Result<()> {
     let kept = CLUSTER.read(kube).await?;
     // While the configuration has an emulated version, it must be known whose it is.
-    if wanted.is_some() && kept.way_back.as_deref() != Some(run) {
-        CLUSTER.set_way_back(kube, Some(run)).await?;
+    if wanted.is_some() && kept.rollback_window.as_deref() != Some(run) {
+        CLUSTER.set_rollback_window(kube, Some(run)).await?;
     }
     if of_configuration(&kept.value).iter().any(|(_, now)| *now != wanted) {
         CLUSTER.write(kube, &yaml(&with(&kept.value, wanted)), kept.annotation.as_deref()).await?;
     }
-    if wanted.is_none() && kept.way_back.is_some() {
-        CLUSTER.set_way_back(kube, None).await?;
+    if wanted.is_none() && kept.rollback_window.is_some() {
+        CLUSTER.set_rollback_window(kube, None).await?;
     }
     Ok(())
 }
@@ -204,12 +204,12 @@ mod tests {
         for run in ["r1", "r2", "r2"] {
             configure(&kube, old(), run).await.unwrap();
             assert_eq!(text().matches("value: \"kube=1.33\"").count(), 3, "{}", text());
-            assert_eq!(CLUSTER.read(&kube).await.unwrap().way_back.as_deref(), Some(run));
+            assert_eq!(CLUSTER.read(&kube).await.unwrap().rollback_window.as_deref(), Some(run));
         }
         assert_eq!(fixture.cluster.sent(&patch).len(), 3);
         configure(&kube, None, "r2").await.unwrap();
         assert!(!text().contains(FLAG), "{}", text());
-        assert_eq!(CLUSTER.read(&kube).await.unwrap().way_back, None);
+        assert_eq!(CLUSTER.read(&kube).await.unwrap().rollback_window, None);
     }
 
     #[tokio::test]

@@ -14,15 +14,15 @@ use serde_json::Value as Json;
 use crate::checks::Findings;
 use crate::components::component::SERVER;
 use crate::components::configuration::{CLUSTER, set_flag};
-use crate::components::etcd::cluster::{Etcd, ListedMember};
+use crate::components::etcd::cluster::{EtcdClient, ListedMember};
 use crate::components::settings;
 use crate::components::yaml::yaml;
 use crate::finding::ETCD_SERVERS;
 use crate::host::{Host, flags};
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::patches::Patches;
-use crate::kubeadm::upgrade::{self, Component};
+use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::node::service::member_list;
 use crate::verb::{Result, done, needs, pending, read_text};
 use crate::{api, args, document};
@@ -32,7 +32,7 @@ pub(crate) const FLAG: &str = "etcd-servers";
 
 /// Returns the addresses of the members that serve clients, as the member of a host lists them.
 async fn members(host: &Host) -> Result<Vec<String>> {
-    Ok(urls(&Etcd::on(host).await?.members().await?))
+    Ok(urls(&EtcdClient::on(host).await?.members().await?))
 }
 
 fn urls(members: &[ListedMember]) -> Vec<String> {
@@ -166,7 +166,7 @@ impl StaleLists {
             return Ok(None);
         }
 
-        let mut written = expected_pod::after_upgrade(SERVER, &pod, &cluster, &Patches::default())
+        let mut written = expected_pod::after_upgrade(SERVER, &pod, &cluster, &KubeadmPatches::default())
             .map_err(Failure::last)?;
         let members = written.remove(&format!("--{FLAG}")).unwrap_or_default();
         Ok(Some(StaleLists { members, configuration, manifest }))
@@ -211,7 +211,7 @@ impl Action for UpdateEtcdServers {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let is_new = |pod: &Component| pod.hash != read_text(Some(handle));
+        let is_new = |pod: &ControlPlanePod| pod.hash != read_text(Some(handle));
         let new = format!("{SERVER} with the new list");
         Ok(match manifest::missing(cx, &Host::of(cx)?, SERVER, &new, is_new).await {
             Some(reason) => pending(handle, reason, POLL_INTERVAL),

@@ -15,7 +15,7 @@ use runtime::port::Command;
 use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
-use crate::health::lost;
+use crate::health::lost_node;
 use crate::host::Host;
 use crate::host::facts::{self, Query};
 use crate::scripts;
@@ -109,7 +109,8 @@ async fn check_rotated(cx: &Context, kubelet: &mut Kubelet) -> Result<Findings> 
 /// Returns the fix for a control plane node that is down. It lists no other node, because a restart there could cost the quorum.
 fn renewal(node: &Node) -> Option<String> {
     let is_silent = node.taints.iter().any(|taint| taint.starts_with("node.kubernetes.io/unreachable="));
-    (node.control_plane && is_silent).then(|| format!("renew it over SSH: `{}`", lost::renewal(&node.ssh)))
+    (node.control_plane && is_silent)
+        .then(|| format!("renew it over SSH: `{}`", lost_node::renewal(&node.ssh)))
 }
 
 /// Returns the file that the kubelet rotates.

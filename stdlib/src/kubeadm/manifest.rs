@@ -8,8 +8,8 @@ use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
 use crate::components::etcd::member::MANIFESTS;
-use crate::host::{Host, cause, pod_log};
-use crate::kubeadm::upgrade::{self, Component};
+use crate::host::{Host, log_cause, pod_log};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::verb::{Result, timestamp};
 use crate::{api, health};
 
@@ -52,7 +52,7 @@ pub(super) async fn missing(
     host: &Host,
     name: &str,
     new: &str,
-    is_new: impl Fn(&Component) -> bool,
+    is_new: impl Fn(&ControlPlanePod) -> bool,
 ) -> Option<String> {
     let pods = async { upgrade::components(&api::client(&cx.ports)?, &host.name).await };
     match pods.await {
@@ -76,8 +76,8 @@ pub(super) async fn is_overdue(cx: &Context, host: &Host, name: &str, since: Dur
     }
 
     let log = pod_log::read(host, api::SYSTEM, &format!("{name}-{}", host.name)).await;
-    cause::fatal_line(&pod_log::since(&log, timestamp(since)))
-        .is_some_and(|error| !cause::needs_another(error))
+    log_cause::fatal_line(&pod_log::since(&log, timestamp(since)))
+        .is_some_and(|error| !log_cause::needs_another(error))
 }
 
 /// Returns the failure of a pod that is not new and Ready in time. An error in its log is the cause, or else a node that
@@ -106,7 +106,7 @@ pub(super) async fn wait(
     host: &Host,
     name: &str,
     new: &str,
-    is_new: impl Fn(&Component) -> bool,
+    is_new: impl Fn(&ControlPlanePod) -> bool,
 ) -> Result<()> {
     let since = cx.ports.clock.now();
     while let Some(reason) = missing(cx, host, name, new, &is_new).await {

@@ -39,19 +39,19 @@ pub(crate) const KEEP_ETCD: &str = "--etcd-upgrade=false";
 
 /// The two kubeadm commands that upgrade a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Upgrade {
+pub(crate) enum UpgradeCommand {
     /// `kubeadm upgrade apply`
     Apply,
     /// `kubeadm upgrade node`
     Node,
 }
 
-impl Upgrade {
+impl UpgradeCommand {
     /// Returns the command line.
     pub(crate) fn words(self) -> &'static str {
         match self {
-            Upgrade::Apply => "kubeadm upgrade apply",
-            Upgrade::Node => "kubeadm upgrade node",
+            UpgradeCommand::Apply => "kubeadm upgrade apply",
+            UpgradeCommand::Node => "kubeadm upgrade node",
         }
     }
 }
@@ -64,7 +64,7 @@ pub(crate) struct Options {
     /// Whether the new control plane behaves like the minor version before it, so that it can go back.
     pub(crate) emulate: bool,
     /// Whether the API servers get the flags for a restart without failed requests.
-    pub(crate) smooth: bool,
+    pub(crate) graceful_shutdown: bool,
     skipped: Vec<String>,
     /// The phases that kup skips if kubeadm can, for example because they would overwrite the work of an installer.
     pub(crate) spared: Vec<String>,
@@ -81,7 +81,7 @@ impl Options {
         let mut options = Options {
             patches: patches(cx)?.map(str::to_string),
             emulate: args::is_true(cx, "emulate"),
-            smooth: args::is_true(cx, "smooth"),
+            graceful_shutdown: args::is_true(cx, "smooth"),
             skipped: list("skip_phases")?,
             spared: Installer::of(&cx.inventory).map(|tool| tool.own_phases.clone()).unwrap_or_default(),
             ignored: list("ignore_preflight_errors")?,
@@ -113,7 +113,7 @@ impl Options {
 
     /// Returns the command-line options for a release of kubeadm. They only include phases that the
     /// command has. For example, only `upgrade apply` has `bootstrap-token`.
-    pub(crate) fn words(&self, command: Upgrade, release: Minor) -> Result<Vec<String>> {
+    pub(crate) fn words(&self, command: UpgradeCommand, release: Minor) -> Result<Vec<String>> {
         let mut words = Vec::from_iter(self.patches_option());
         let mut phases = Vec::new();
         for name in self.skipped.iter().chain(self.spared.iter().filter(|_| can_skip_addons(release))) {
@@ -156,7 +156,7 @@ impl Options {
 
 /// Returns whether a release of kubeadm can leave the add-ons as they are.
 pub(crate) fn can_skip_addons(release: Minor) -> bool {
-    has_phase(Upgrade::Apply, release, "addon").is_ok()
+    has_phase(UpgradeCommand::Apply, release, "addon").is_ok()
 }
 
 /// Returns a note if the target is newer than the table of phases.
@@ -176,7 +176,7 @@ pub(crate) fn patches(cx: &Context) -> Result<Option<&str>> {
 }
 
 /// Returns whether a command has a phase. Fails if the phase does not exist, or if it cannot or must not be skipped.
-fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
+fn has_phase(command: UpgradeCommand, release: Minor, name: &str) -> Result<bool> {
     let Some(phase) = TABLE.phase.iter().find(|phase| phase.name == name) else {
         if release > TABLE.dated.newest {
             return Ok(true);
@@ -191,8 +191,8 @@ fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
         return Err(Failure::last(text).with_hint("remove it from skip_phases"));
     }
     let since = match command {
-        Upgrade::Apply => phase.apply,
-        Upgrade::Node => phase.node,
+        UpgradeCommand::Apply => phase.apply,
+        UpgradeCommand::Node => phase.node,
     };
     match since {
         Some(since) if since > release => {
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
     use crate::testing::fixture::Fixture;
 
-    fn words(command: Upgrade, release: &str, args: &[(&str, &[&str])]) -> Result<String, String> {
+    fn words(command: UpgradeCommand, release: &str, args: &[(&str, &[&str])]) -> Result<String, String> {
         let list =
             |words: &[&str]| Value::List(words.iter().map(|word| Value::Text((*word).into())).collect());
         let args: Vec<_> = args.iter().map(|(name, words)| (*name, list(words))).collect();
@@ -229,14 +229,14 @@ mod tests {
             ("ignore_preflight_errors", &["Swap", "CreateJob"]),
         ];
         assert_eq!(
-            words(Upgrade::Apply, "v1.34", both).unwrap(),
+            words(UpgradeCommand::Apply, "v1.34", both).unwrap(),
             "--skip-phases=bootstrap-token,addon/kube-proxy --ignore-preflight-errors=Swap,CreateJob"
         );
         assert_eq!(
-            words(Upgrade::Node, "v1.34", both).unwrap(),
+            words(UpgradeCommand::Node, "v1.34", both).unwrap(),
             "--skip-phases=addon/kube-proxy --ignore-preflight-errors=Swap,CreateJob"
         );
-        assert_eq!(words(Upgrade::Node, "v1.34", &[]).unwrap(), "");
+        assert_eq!(words(UpgradeCommand::Node, "v1.34", &[]).unwrap(), "");
     }
 
     #[tokio::test]
@@ -249,11 +249,11 @@ mod tests {
         assert!(options.emulate && options.skips("addon/kube-proxy"));
         let words = |command| options.words(command, "v1.34".parse().unwrap()).unwrap().join(" ");
         assert_eq!(
-            words(Upgrade::Apply),
+            words(UpgradeCommand::Apply),
             "--skip-phases=addon/coredns,upload-config/kubelet,kubelet-config,addon,post-upgrade --etcd-upgrade=false"
         );
         assert_eq!(
-            words(Upgrade::Node),
+            words(UpgradeCommand::Node),
             "--skip-phases=addon/coredns,kubelet-config,addon,post-upgrade --etcd-upgrade=false"
         );
     }
@@ -265,24 +265,27 @@ mod tests {
             words(command, release, &[("skip_phases", list)])
         };
         assert_eq!(
-            skip("addon", Upgrade::Apply, "v1.31").unwrap_err(),
+            skip("addon", UpgradeCommand::Apply, "v1.31").unwrap_err(),
             "`kubeadm upgrade apply` can skip the addon phase only since v1.32, but this is v1.31"
         );
-        assert_eq!(skip("kubelet-config", Upgrade::Node, "v1.31").unwrap(), "--skip-phases=kubelet-config");
         assert_eq!(
-            skip("kubeproxy", Upgrade::Apply, "v1.34").unwrap_err(),
+            skip("kubelet-config", UpgradeCommand::Node, "v1.31").unwrap(),
+            "--skip-phases=kubelet-config"
+        );
+        assert_eq!(
+            skip("kubeproxy", UpgradeCommand::Apply, "v1.34").unwrap_err(),
             "`kubeadm upgrade` has no phase `kubeproxy`"
         );
-        assert_eq!(skip("new", Upgrade::Apply, "v1.39").unwrap(), "--skip-phases=new");
-        assert!(skip("control-plane", Upgrade::Node, "v1.34").unwrap_err().contains("cannot upgrade"));
-        assert_eq!(skip("a,b", Upgrade::Node, "v1.34").unwrap_err(), "`a,b` is not a single name");
+        assert_eq!(skip("new", UpgradeCommand::Apply, "v1.39").unwrap(), "--skip-phases=new");
+        assert!(skip("control-plane", UpgradeCommand::Node, "v1.34").unwrap_err().contains("cannot upgrade"));
+        assert_eq!(skip("a,b", UpgradeCommand::Node, "v1.34").unwrap_err(), "`a,b` is not a single name");
     }
 
     #[tokio::test]
     async fn the_folder_of_patches_must_be_an_absolute_path() {
         let with = |folder: &str| {
             let cx = Fixture::default().step(&[("patches", Value::Text(folder.into()))]);
-            Options::of(&cx).and_then(|options| options.words(Upgrade::Node, "v1.34".parse().unwrap()))
+            Options::of(&cx).and_then(|options| options.words(UpgradeCommand::Node, "v1.34".parse().unwrap()))
         };
         assert_eq!(with("/etc/kubernetes/patches").unwrap(), ["--patches=/etc/kubernetes/patches"]);
         assert!(with("patches").unwrap_err().message.contains("not an absolute path"));

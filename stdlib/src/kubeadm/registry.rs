@@ -115,7 +115,7 @@ pub(super) fn download(image: String) -> Download {
 
 /// What the registries say about some images.
 #[derive(Default)]
-pub(crate) struct Answer {
+pub(crate) struct RegistryAnswer {
     /// The images that neither their registry nor the node has. One without a tag stands for its whole repository.
     pub(crate) missing: Vec<String>,
     /// Names a registry that does not answer, or that needs a login.
@@ -123,7 +123,11 @@ pub(crate) struct Answer {
 }
 
 /// Asks for the images that kubeadm pulls for some versions.
-pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Version]) -> Result<Answer> {
+pub(crate) async fn ask_for_upgrade(
+    host: &Host,
+    cluster: &Json,
+    versions: &[Version],
+) -> Result<RegistryAnswer> {
     let mut all = Vec::new();
     for version in versions {
         for image in images(cluster, version).into_iter().chain(pause(cluster, version)) {
@@ -136,7 +140,7 @@ pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Ver
 }
 
 /// Asks for images by their names with tags.
-pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Answer> {
+pub(super) async fn ask(host: &Host, names: &[String]) -> Result<RegistryAnswer> {
     let mut all = Vec::new();
     for name in names {
         let tag = api::tag(name).unwrap_or_default().to_string();
@@ -145,19 +149,19 @@ pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Answer> {
     ask_all(host, &all).await
 }
 
-async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
+async fn ask_all(host: &Host, images: &[Image]) -> Result<RegistryAnswer> {
     let found = try_together(images.iter().map(|image| look_up(host, image)).collect()).await?;
     let mut stored = Vec::new();
-    if found.iter().any(|found| matches!(found, Found::NoTag | Found::NoRepository)) {
+    if found.iter().any(|found| matches!(found, ImagePresence::NoTag | ImagePresence::NoRepository)) {
         // An image that was loaded by hand needs no registry. `download images` asks each node.
         stored = if_available(download_images::stored(host).await)?.flatten().unwrap_or_default();
     }
 
-    let mut answer = Answer::default();
+    let mut answer = RegistryAnswer::default();
     for (image, found) in images.iter().zip(found) {
         let name = match found {
-            Found::Yes => continue,
-            Found::NoAnswer => {
+            ImagePresence::Yes => continue,
+            ImagePresence::NoAnswer => {
                 let registry = image.name.split('/').next().unwrap_or_default();
                 answer.note = Some(format!(
                     "{} cannot query {registry}, so the images are checked only when they are pulled",
@@ -165,8 +169,8 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
                 ));
                 continue;
             }
-            Found::NoTag => image.to_string(),
-            Found::NoRepository => image.name.clone(),
+            ImagePresence::NoTag => image.to_string(),
+            ImagePresence::NoRepository => image.name.clone(),
         };
         if !stored.contains(&image.to_string()) && !answer.missing.contains(&name) {
             answer.missing.push(name);
@@ -176,15 +180,15 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
 }
 
 /// Whether a registry has an image.
-enum Found {
+enum ImagePresence {
     Yes,
     NoTag,
     NoRepository,
     NoAnswer,
 }
 
-async fn look_up(host: &Host, image: &Image) -> Result<Found> {
-    let Some((registry, path)) = image.name.split_once('/') else { return Ok(Found::NoAnswer) };
+async fn look_up(host: &Host, image: &Image) -> Result<ImagePresence> {
+    let Some((registry, path)) = image.name.split_once('/') else { return Ok(ImagePresence::NoAnswer) };
     let mut place = format!("https://{registry}/v2/{path}");
     let mut status = code(host, &format!("{place}/manifests/{}", image.tag)).await?;
     // Without a port in the name, plain HTTP could reach another server.
@@ -193,16 +197,16 @@ async fn look_up(host: &Host, image: &Image) -> Result<Found> {
         status = code(host, &format!("{place}/manifests/{}", image.tag)).await?;
     }
     if status != "404" {
-        return Ok(if status == "200" { Found::Yes } else { Found::NoAnswer });
+        return Ok(if status == "200" { ImagePresence::Yes } else { ImagePresence::NoAnswer });
     }
 
     // A mirror often has CoreDNS in the wrong folder.
     let may_be_elsewhere = image.name.ends_with("/coredns");
     if (may_be_elsewhere || !image.certain) && code(host, &format!("{place}/tags/list")).await? == "404" {
-        return Ok(Found::NoRepository);
+        return Ok(ImagePresence::NoRepository);
     }
     // kubeadm may use another tag than the table, so only a missing repository is certain then.
-    Ok(if image.certain { Found::NoTag } else { Found::Yes })
+    Ok(if image.certain { ImagePresence::NoTag } else { ImagePresence::Yes })
 }
 
 /// Returns the HTTP status code of a response. The text is not a valid code if there is no response.

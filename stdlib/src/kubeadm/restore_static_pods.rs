@@ -15,7 +15,7 @@ use crate::components::configuration::CLUSTER;
 use crate::host::Host;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::upgrade::{self, Component};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::verb::{Result, done, needs, needs_with, pending, text_fields};
 use crate::{api, args, handle};
 
@@ -82,7 +82,7 @@ pub(crate) async fn saved(host: &Host) -> Result<Value> {
 pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<()> {
     upgrade::wait_for_end(cx, host).await?;
     let kube = api::client(&cx.ports)?;
-    if let Some(run) = CLUSTER.read(&kube).await?.way_back.filter(|run| *run != cx.run_id) {
+    if let Some(run) = CLUSTER.read(&kube).await?.rollback_window.filter(|run| *run != cx.run_id) {
         let text = format!("run {run} continued this upgrade, so this run cannot roll it back");
         return Err(Failure::last(text).with_hint(format!("roll back the later run: `kup rollback {run}`")));
     }
@@ -182,7 +182,7 @@ async fn manifests(host: &Host) -> Result<Vec<(&'static str, String)>> {
     Ok(all)
 }
 
-fn runs(pod: &Component, to: &Version) -> bool {
+fn runs(pod: &ControlPlanePod, to: &Version) -> bool {
     pod.version.as_ref().map(Version::release).as_ref() == Some(to)
 }
 

@@ -7,16 +7,16 @@ use runtime::session::Session;
 use serde::{Deserialize, Deserializer};
 
 use super::{Leftover, attachments};
-use crate::api::{self, LiveNode, PodObject, Source};
+use crate::api::{self, ListSource, LiveNode, PodObject};
 use crate::node::drain::pods::pods_on;
 use crate::node::drain::surge::REVISION;
 use crate::node_test;
 use crate::scheduling::cordon::{CORDONED, other_taints};
-use crate::scheduling::marks;
+use crate::scheduling::node_marks;
 use crate::verb::Result;
 
 /// Leftovers, each with its node.
-type Found = Vec<(String, Leftover)>;
+type LeftoversByNode = Vec<(String, Leftover)>;
 
 /// A pod that `surge` has taken out of its ReplicaSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,10 +28,10 @@ pub struct ReleasedPod {
 }
 
 /// Returns the answer of each request. A role can lack the right for one of them.
-pub(super) async fn find_all(session: &Session) -> Vec<Result<Found>> {
+pub(super) async fn find_all(session: &Session) -> Vec<Result<LeftoversByNode>> {
     let Some(kube) = &session.ports.kube else { return Vec::new() };
     let nodes = async {
-        let mut found = Found::new();
+        let mut found = LeftoversByNode::new();
         for node in api::live_nodes(kube).await?.iter() {
             found.extend(of_node(node).into_iter().map(|leftover| (node.name.clone(), leftover)));
         }
@@ -59,7 +59,7 @@ pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>
     let name = &node.name;
     let mut found = Vec::new();
     if !node.outside_cluster {
-        let pods = pods_on(kube, name, Source::Cache);
+        let pods = pods_on(kube, name, ListSource::Cache);
         let (object, pods) = futures::try_join!(api::find_live_node(kube, name), pods)?;
         for pod in pods.iter().filter(|pod| pod.replaced.is_some() && pod.end.is_none()) {
             found.push(Leftover::Pod(ReleasedPod { name: pod.target.to_string(), node: name.clone() }));
@@ -80,7 +80,7 @@ fn of_node(node: &LiveNode) -> Vec<Leftover> {
         found.push(Leftover::Taint);
     }
 
-    let mut marks: Vec<String> = marks::own(node).map(str::to_string).collect();
+    let mut marks: Vec<String> = node_marks::own(node).map(str::to_string).collect();
     match &node.cordoned_by {
         Some(run) if node.is_unschedulable => {
             found.push(Leftover::Cordon { run: run.clone(), marks, broken: node.broken.clone() })

@@ -190,7 +190,7 @@ pub fn were_found(plan: &engine::plan::Plan) -> bool {
 /// run finishes only those that are on its way.
 #[runtime::boxed]
 pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
-    let releases = plan.steps.iter().any(|step| step.kind == dsl::program::Kind::Release);
+    let releases = plan.steps.iter().any(|step| step.kind == dsl::program::VerbKind::Release);
     if !releases && !were_found(plan) {
         return Vec::new();
     }
@@ -273,9 +273,9 @@ async fn check_leftovers(cx: &Context) -> Result<Note> {
     let survey = Survey::of(cx).await;
     let hint = if args::is_true(cx, "released") { Advice::default() } else { hint() };
     for finding in survey.findings(&hint) {
-        let is_left_out = cx.inventory.excluded.contains(&finding.places[0]);
+        let is_excluded = cx.inventory.excluded.contains(&finding.places[0]);
         let is_chosen = cx.inventory.is_chosen(&finding.places[0]);
-        findings.put(is_chosen && !is_left_out, finding);
+        findings.put(is_chosen && !is_excluded, finding);
     }
     if let Some(text) = survey.unseen_text() {
         findings.warn(nameless(text));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Class, Failure, WaitReason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use serde::{Deserialize, Serialize};
@@ -16,9 +16,9 @@ use super::{Leftover, describe, in_api, on_host};
 use crate::api;
 use crate::args::{self, HealthScope, TryNodeArgs, VerbArgs, WaitHealthyArgs};
 use crate::etcd::static_pods;
-use crate::health::blame;
+use crate::health::unready_pod;
 use crate::host::Host;
-use crate::node::drain::{left_out, surge};
+use crate::node::drain::{excluded_nodes, surge};
 use crate::node::old_workers;
 use crate::node::service::{ReturnToService, graceful_stop};
 use crate::node::wait_healthy::WaitHealthy;
@@ -59,14 +59,14 @@ impl History {
 }
 
 /// The leftovers of a node.
-struct Found {
+struct NodeLeftovers {
     leftovers: Vec<Leftover>,
     /// Why kup cannot look at the host.
     unseen: Option<Failure>,
 }
 
-impl Found {
-    async fn of(cx: &Context) -> Result<Found> {
+impl NodeLeftovers {
+    async fn of(cx: &Context) -> Result<NodeLeftovers> {
         let node = cx.node.as_deref().ok_or_else(|| Failure::last("the step has no node"))?;
         let (on_host, in_api) = futures::join!(on_host::find(cx, node), in_api::find(cx, node));
         let (mut leftovers, unseen) = match on_host {
@@ -79,7 +79,7 @@ impl Found {
             Err(_) if leftovers.iter().any(is_stopped_program) => {}
             Err(failure) => return Err(failure),
         }
-        Ok(Found { leftovers, unseen })
+        Ok(NodeLeftovers { leftovers, unseen })
     }
 }
 
@@ -90,7 +90,7 @@ fn is_stopped_program(leftover: &Leftover) -> bool {
 #[async_trait]
 impl Action for ReleaseLeftovers {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let Found { leftovers, unseen } = Found::of(cx).await?;
+        let NodeLeftovers { leftovers, unseen } = NodeLeftovers::of(cx).await?;
         if !leftovers.is_empty() {
             return Ok(needs(describe(&leftovers), "cleaned up"));
         }
@@ -116,7 +116,7 @@ impl Action for ReleaseLeftovers {
         history.waited += cx.ports.clock.now().saturating_sub(since) + POLL_INTERVAL;
         if history.waited < PATIENCE {
             // Otherwise the run could end this wait, with a failure that does not say what stays.
-            reason.culprit = None;
+            reason.root_cause = None;
             return Ok(pending(&history.to_value(), reason, POLL_INTERVAL));
         }
         Err(stays(cx, &reason).await)
@@ -127,14 +127,14 @@ impl Action for ReleaseLeftovers {
 enum Next {
     Done,
     /// It waits for a command or for the test of the node, until the timeout of the step.
-    Follow(Reason),
+    Follow(WaitReason),
     /// It waits for the node, for [`PATIENCE`].
-    Wait(Reason),
+    Wait(WaitReason),
 }
 
 /// Returns all that can be returned now.
 async fn release(cx: &Context, history: &mut History) -> Result<Next> {
-    let Found { leftovers, unseen } = Found::of(cx).await?;
+    let NodeLeftovers { leftovers, unseen } = NodeLeftovers::of(cx).await?;
     // An installation would release the holds again, and an upgrade may still restart the node's programs.
     if let Some(command) = leftovers.iter().find(|leftover| matches!(leftover, Leftover::Command(_))) {
         return Ok(Next::Follow(command.to_string().into()));
@@ -158,7 +158,7 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
         return Ok(Next::Wait(reason));
     }
 
-    // If the pods of an application have failed on a node, only a person knows whether it is repaired.
+    // If the pods of a workload have failed on a node, only a person knows whether it is repaired.
     let name = args::node_of(cx)?;
     let TryNodeArgs { tests, .. } = TryNodeArgs::of(cx)?;
     let is_broken = |leftover: &&Leftover| matches!(leftover, Leftover::Cordon { broken: Some(_), .. });
@@ -241,17 +241,17 @@ async fn health(cx: &Context, history: &mut History) -> Problem {
 async fn stuck_pod(cx: &Context) -> Result<Problem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let name = args::node_of(cx)?;
-    let pods = api::pods_of(kube, name, api::Source::Etcd).await?;
-    let Some(pod) = left_out::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
+    let pods = api::pods_of(kube, name, api::ListSource::Etcd).await?;
+    let Some(pod) = excluded_nodes::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
 
-    let reason = Reason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
-    Ok(Some(reason.because(blame::judge(cx, pod).await)))
+    let reason = WaitReason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
+    Ok(Some(reason.because(unready_pod::judge(cx, pod).await)))
 }
 
 /// Returns the failure for a node that does not become healthy. It names what stays.
-async fn stays(cx: &Context, reason: &Reason) -> Failure {
+async fn stays(cx: &Context, reason: &WaitReason) -> Failure {
     let name = args::node_of(cx).unwrap_or_default();
-    let leftovers = Found::of(cx).await.or_log().map(|found| found.leftovers).unwrap_or_default();
+    let leftovers = NodeLeftovers::of(cx).await.or_log().map(|found| found.leftovers).unwrap_or_default();
     let mut text = format!("{name} is not healthy");
     if !leftovers.is_empty() {
         text.push_str(&format!(", so kup did not clean up: {}", describe(&leftovers)));

@@ -14,10 +14,10 @@ use crate::packages::files::{download, kept, next, outdated};
 use crate::verb::{Result, done, needs_with};
 
 /// Implements `install`.
-pub(crate) struct Install;
+pub(crate) struct InstallFiles;
 
 #[async_trait]
-impl Action for Install {
+impl Action for InstallFiles {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;

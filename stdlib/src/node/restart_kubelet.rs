@@ -22,7 +22,7 @@ use crate::handle;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
 use crate::host::unit_log::with_journal;
-use crate::host::{Host, failure, freshness, systemd};
+use crate::host::{Host, failure, needs_restart, systemd};
 use crate::node::service::graceful_stop;
 use crate::verb::{Problem, Result, needs, next_poll, pending, with_fields};
 
@@ -82,7 +82,7 @@ impl Action for RestartKubelet {
         if running.as_ref() != Some(&installed) {
             return Ok(other_version(running, &installed));
         }
-        freshness::check(cx, &host, KUBELET, &[CONFIGURATION], format!("kubelet is {installed}")).await
+        needs_restart::check(cx, &host, KUBELET, &[CONFIGURATION], format!("kubelet is {installed}")).await
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {

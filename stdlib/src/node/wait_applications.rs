@@ -5,11 +5,11 @@ use dsl::value::Value;
 use engine::inventory::Inventory;
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 
-use crate::applications::recovery::{self, moved};
-use crate::applications::wait::next_wait;
-use crate::applications::{Drains, Watch};
 use crate::args;
 use crate::verb::{Result, needs, pending};
+use crate::workloads::recovery::{self, moved};
+use crate::workloads::wait::next_wait;
+use crate::workloads::{Drains, Watch};
 
 pub(crate) struct WaitApplications;
 

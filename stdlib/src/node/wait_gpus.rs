@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Failure, Reason};
+use engine::problem::{Failure, WaitReason};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 
-use crate::api::{self, Source};
+use crate::api::{self, ListSource};
 use crate::args;
 use crate::health::pod::not_ready;
 use crate::inventory::{self, devices};
@@ -62,7 +62,7 @@ fn wanted(cx: &Context) -> Result<u64> {
 async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     let kube = api::client(&cx.ports)?;
     let name = args::node_of(cx)?;
-    let pods = api::pods_of(&kube, name, Source::Cache);
+    let pods = api::pods_of(&kube, name, ListSource::Cache);
     let devices = devices::of_node(&kube, &cx.inventory, name);
     let (node, pods, devices) = match futures::try_join!(api::node(&kube, name), pods, devices) {
         Ok(seen) => seen,
@@ -77,7 +77,7 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     if offered >= wanted {
         return Ok(sick);
     }
-    let missing = Reason::from(format!("{name} advertises {offered} of {}", count(wanted, "GPU")));
+    let missing = WaitReason::from(format!("{name} advertises {offered} of {}", count(wanted, "GPU")));
     Ok(Some(missing.because(sick.unwrap_or_default())))
 }
 

@@ -9,20 +9,20 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
-use engine::problem::{Culprit, Failure, Note, Reason};
+use engine::problem::{Failure, Note, RootCause, WaitReason};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{self, Source};
-use crate::applications::Watch;
-use crate::applications::recovery::node::problem_of_node;
+use crate::api::{self, ListSource};
 use crate::args::{self, HealthScope, VerbArgs, WaitHealthyArgs};
 use crate::handle;
 use crate::health::cluster::Rollouts;
-use crate::health::kubelet_service::{Service, crash};
+use crate::health::kubelet_service::{KubeletService, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
 use crate::host::{Host, rancher};
 use crate::verb::{Problem, Result, duration_value, needs, next_poll, pending};
+use crate::workloads::Watch;
+use crate::workloads::recovery::node::problem_of_node;
 
 /// How long the rollouts of a cluster may make no progress before the step fails. There is no limit
 /// for their total duration, because it depends on the number of nodes.
@@ -198,7 +198,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
     for node in scope.changed(cx).filter(|node| node.control_plane && !node.outside_cluster) {
         match manifests::check(cx, node, starts).await {
             Ok(None) => {}
-            Ok(Some(problem)) => return Ok(Some(problem.blaming(Culprit::node(&node.name)))),
+            Ok(Some(problem)) => return Ok(Some(problem.blaming(RootCause::node(&node.name)))),
             failed => found = failed,
         }
     }
@@ -208,7 +208,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
 /// Checks that a host without a cluster answers, and that its kubelet runs if it has one.
 async fn check_host(cx: &Context) -> Result<Problem> {
     let host = Host::of(cx)?;
-    Ok(Service::of(&host, rancher::kubelet_unit(&host)).await?.problem)
+    Ok(KubeletService::of(&host, rancher::kubelet_unit(&host)).await?.problem)
 }
 
 /// Checks a node, and asks its API server and its member of etcd. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
@@ -219,15 +219,15 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     let host = Host::of_any(cx)?;
     let unit = rancher::kubelet_unit(&host);
     if history.is_down
-        && let Some(problem) = Service::of(&host, unit).await?.problem
+        && let Some(problem) = KubeletService::of(&host, unit).await?.problem
     {
         return Ok(Some(problem));
     }
     history.is_down = false;
-    let pods = if is_last { Source::Etcd } else { Source::Cache };
+    let pods = if is_last { ListSource::Etcd } else { ListSource::Cache };
     let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
     if let Some(problem) = found {
-        let cause = if node.is_ready() { Reason::default() } else { crash(&host).await };
+        let cause = if node.is_ready() { WaitReason::default() } else { crash(&host).await };
         return Ok(Some(problem.because(cause)));
     }
     if let Some(watch) = Watch::of(cx)
@@ -247,7 +247,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
         let is_silent = heartbeat::is_silent(&cx.ports, name).await?;
         return Ok(is_silent.then(|| heartbeat::problem(name)));
     }
-    let service = Service::of(&host, unit).await?;
+    let service = KubeletService::of(&host, unit).await?;
     history.is_down = service.problem.is_some();
     let outdated =
         || format!("the kubelet on {} has started, but has not posted its status yet", host.name).into();
@@ -281,7 +281,7 @@ mod tests {
 
     use super::*;
     use crate::testing::fixture::Fixture;
-    use crate::testing::servers::State;
+    use crate::testing::servers::ServerState;
     use crate::testing::{self, Cluster, context, named};
 
     const POD: &str = "/api/v1/namespaces/kube-system/pods";
@@ -518,9 +518,10 @@ mod tests {
 
     /// Returns servers of which one component runs and fails.
     fn failing(component: &str, node: &str) -> Fixture {
-        let state = if component == "etcd" { State::FailingMember } else { State::FailingApiServer };
+        let state =
+            if component == "etcd" { ServerState::FailingMember } else { ServerState::FailingApiServer };
         testing::servers::with(
-            &["cp1", "cp2"].map(|name| (name, if name == node { state } else { State::Healthy })),
+            &["cp1", "cp2"].map(|name| (name, if name == node { state } else { ServerState::Healthy })),
         )
     }
 

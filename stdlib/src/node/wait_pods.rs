@@ -13,18 +13,18 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 
-use crate::api::{self, Source};
-use crate::applications::Watch;
-use crate::applications::recovery::owners::judge_owners;
-use crate::applications::wait::Verdict;
+use crate::api::{self, ListSource};
 use crate::args;
-use crate::health::blame;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
+use crate::health::unready_pod;
 use crate::verb::{
     Problem, Result, and_more, count, done, ending_with, is_last_check, needs, number, pending, record,
     steady, texts,
 };
+use crate::workloads::Watch;
+use crate::workloads::recovery::owners::judge_owners;
+use crate::workloads::wait::WaitOutcome;
 
 /// How often the pods are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ impl Action for NotePods {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
-        let here = api::pods_of(&kube, args::node_of(cx)?, Source::Etcd).await?;
+        let here = api::pods_of(&kube, args::node_of(cx)?, ListSource::Etcd).await?;
         let there: BTreeSet<Owner> = here.iter().filter_map(comes_back).collect();
         let all = of_namespaces(&kube, &there).await?;
         // Controllers with pods that are not Ready now are ignored, because these pods may never become Ready.
@@ -104,8 +104,8 @@ impl Action for WaitPods {
 async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Problem> {
     if let Some(watch) = Watch::of(cx) {
         match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {
-            Some(Verdict::Waits(reason)) => return Ok(Some(reason)),
-            Some(Verdict::Passes(_)) => return Ok(None),
+            Some(WaitOutcome::Waits(reason)) => return Ok(Some(reason)),
+            Some(WaitOutcome::Passes(_)) => return Ok(None),
             None => {}
         }
     }
@@ -171,7 +171,7 @@ async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -
     if api::statuses(first).iter().any(|status| is_running(status) && status.started == Some(false)) {
         reason = reason.because("its startup probe has not passed yet");
     }
-    Some(reason.because(blame::judge(cx, first).await))
+    Some(reason.because(unready_pod::judge(cx, first).await))
 }
 
 #[cfg(test)]

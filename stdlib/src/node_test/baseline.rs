@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{Facts, Tested};
+use engine::node_test::{NodeFacts, Tested};
 use engine::problem::{Advice, Class, Failure};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
@@ -13,9 +13,9 @@ use serde_json::{Value as Json, json};
 
 use super::compare::PATIENCE;
 use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
-use super::look::{self, Extras, Look, untested};
-use super::turn::Turn;
-use super::{Tester, cluster, host_ports, in_api, pod, ports, recent, registries};
+use super::node_changes::NodeChanges;
+use super::observation::{self, Extras, Look, untested};
+use super::{Tester, cluster, cluster_cache, host_ports, in_api, pod, ports, registries};
 use crate::api;
 use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::Result;
@@ -32,7 +32,7 @@ const BACKOFF: Duration = Duration::from_secs(2);
 struct Saved {
     /// The run in [`CORDONED`]. The baseline is out of date after any other cordon.
     run: String,
-    facts: Facts,
+    facts: NodeFacts,
 }
 
 /// Returns the annotation that a step adds when it cordons a node.
@@ -41,7 +41,7 @@ pub(crate) fn for_cordon(cx: &Context, node: &str) -> Option<String> {
     if facts.is_empty() { None } else { Some(annotation(cx, &cx.run_id, facts)) }
 }
 
-fn annotation(cx: &Context, run: &str, mut facts: Facts) -> String {
+fn annotation(cx: &Context, run: &str, mut facts: NodeFacts) -> String {
     // Masking the whole JSON would hide the state of a service named `refresh-token`, which a later run compares.
     for value in facts.values_mut().flat_map(|group| group.values_mut()) {
         *value = cx.secrets.mask(std::mem::take(value));
@@ -50,7 +50,7 @@ fn annotation(cx: &Context, run: &str, mut facts: Facts) -> String {
 }
 
 /// Returns the baseline in a Node object, if the node has stayed cordoned since, or still has regressions.
-pub(super) fn saved(node: &Json) -> Option<Facts> {
+pub(super) fn saved(node: &Json) -> Option<NodeFacts> {
     let annotations = &node["metadata"]["annotations"];
     let saved: Saved = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
     let is_current = node["spec"]["unschedulable"] == true && annotations[CORDONED] == saved.run;
@@ -58,18 +58,18 @@ pub(super) fn saved(node: &Json) -> Option<Facts> {
 }
 
 /// Returns the facts that a node has lost in an earlier test. A person who has uncordoned it has accepted them.
-pub(super) fn lost_earlier(node: &Json) -> Facts {
+pub(super) fn lost_earlier(node: &Json) -> NodeFacts {
     let annotations = &node["metadata"]["annotations"];
     let owner = CordonOwner::of(node["spec"]["unschedulable"] == true, annotations[CORDONED].as_str());
     let is_returned_by_kup = annotations[BROKEN].is_null();
     if owner != CordonOwner::Kup && !is_returned_by_kup {
-        return Facts::new();
+        return NodeFacts::new();
     }
     annotations[LOST].as_str().and_then(|lost| serde_json::from_str(lost).ok()).unwrap_or_default()
 }
 
 /// Returns whether a baseline has no pod yet, because the node had no room for one before its drain.
-pub(super) fn lacks_pod(facts: &Facts) -> bool {
+pub(super) fn lacks_pod(facts: &NodeFacts) -> bool {
     facts::get(facts, TEST_POD, FULL).is_some()
 }
 
@@ -80,15 +80,15 @@ pub(super) fn missing(why: &str) -> String {
 
 /// Returns the record of a node without a baseline.
 pub(super) fn none(why: &str) -> Tested {
-    Tested { before: Some(Facts::new()), untested: vec![missing(why)], ..Tested::default() }
+    Tested { before: Some(NodeFacts::new()), untested: vec![missing(why)], ..Tested::default() }
 }
 
 /// Takes the baseline of a node, or adds the pod to its `partial` one. Returns `None` if it is too early for that.
 pub(super) async fn take(
     cx: &Context,
     node: &Node,
-    turn: &Turn,
-    partial: Option<&Facts>,
+    turn: &NodeChanges,
+    partial: Option<&NodeFacts>,
 ) -> Result<Option<Tested>> {
     let began = cx.ports.clock.now();
     let mut failures = 0;
@@ -117,7 +117,7 @@ pub(super) async fn take(
 }
 
 /// Stops the change, unless it may be what the node needs: the plan has found it down, or the run is in the middle of its work there.
-fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tested> {
+fn give_up(node: &Node, partial: Option<&NodeFacts>, failure: Failure) -> Result<Tested> {
     if partial.is_some() || !node.ready {
         return Ok(without_more(partial, &failure.message));
     }
@@ -132,13 +132,18 @@ fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tes
 }
 
 /// Returns the record of a node on which kup can test nothing more.
-fn without_more(partial: Option<&Facts>, why: &str) -> Tested {
+fn without_more(partial: Option<&NodeFacts>, why: &str) -> Tested {
     let Some(mut facts) = partial.cloned() else { return none(why) };
     facts::remove(&mut facts, TEST_POD, FULL);
     Tested { before: Some(facts), ..Tested::default() }
 }
 
-async fn attempt(cx: &Context, node: &Node, turn: &Turn, partial: Option<&Facts>) -> Result<Option<Tested>> {
+async fn attempt(
+    cx: &Context,
+    node: &Node,
+    turn: &NodeChanges,
+    partial: Option<&NodeFacts>,
+) -> Result<Option<Tested>> {
     let kube = api::client(&cx.ports)?;
     let Some(live) = api::find_live_node(&kube, &node.name).await? else {
         return Ok(Some(without_more(partial, "the node was not in the cluster")));
@@ -174,7 +179,7 @@ async fn attempt(cx: &Context, node: &Node, turn: &Turn, partial: Option<&Facts>
         facts::add(&mut facts, partial.clone());
         facts::remove(&mut facts, TEST_POD, FULL);
     } else if is_of_earlier_run {
-        untested.push(look::untested("the changes of an earlier run", "that run left no baseline"));
+        untested.push(observation::untested("the changes of an earlier run", "that run left no baseline"));
     }
 
     if let Some(run) = live.cordoned_by.filter(|_| is_cordoned_by_kup) {
@@ -186,7 +191,7 @@ async fn attempt(cx: &Context, node: &Node, turn: &Turn, partial: Option<&Facts>
 }
 
 /// Looks at a node with all extras. Also returns the gaps that the later test cannot know.
-async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec<String>)> {
+async fn first_look(cx: &Context, node: &Node, turn: &NodeChanges) -> Result<(Look, Vec<String>)> {
     let mut gaps = Vec::new();
     let mut extras = Extras::default();
     if turn.may_restart_runtime {
@@ -199,7 +204,7 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
         }
     }
     if turn.tries_node_ports {
-        match &*recent::node_ports(cx).await? {
+        match &*cluster_cache::node_ports(cx).await? {
             Some(exposed) => extras.node_ports = exposed.iter().take(ports::MOST).cloned().collect(),
             None => gaps.push(untested("NodePorts", "kup is not allowed to list Services")),
         }
@@ -209,10 +214,10 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
         }
     }
 
-    let mut look = look::at(cx, node, &Facts::new(), &extras).await?;
+    let mut look = observation::at(cx, node, &NodeFacts::new(), &extras).await?;
     // What has failed by chance would be missing from the comparison.
     if look.has_doubts() {
-        look.improve(look::at(cx, node, &Facts::new(), &extras).await?);
+        look.improve(observation::at(cx, node, &NodeFacts::new(), &extras).await?);
     }
     pod::remove(cx, &node.name).await;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use engine::node_test::Facts;
-use engine::plan::effects::{self, Answer};
+use engine::node_test::NodeFacts;
+use engine::plan::effects::{self, Certainty};
 
 use super::facts::{
     self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DISK, FAILED, FLAKY, HANDLER,
@@ -14,10 +14,10 @@ use super::facts::{
 };
 use super::host_paths::{HostPaths, is_within};
 use super::host_ports::START_PATIENCE;
-use super::look::Look;
+use super::node_changes::Asked;
+use super::observation::Look;
 use super::reach::REFUSED;
 use super::registries::{self, LOGIN};
-use super::turn::Asked;
 use crate::verb::first_of;
 use crate::{api, document};
 
@@ -63,7 +63,7 @@ pub(super) struct Comparison {
 }
 
 /// One fact before and now.
-struct Change<'f> {
+struct FactChange<'f> {
     group: &'static str,
     name: &'f str,
     before: Option<&'f str>,
@@ -71,11 +71,11 @@ struct Change<'f> {
 }
 
 /// Returns the facts of a group that differ. If one side could not read the group, there is nothing to compare.
-fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<Change<'f>> {
+fn changes<'f>(before: &'f NodeFacts, now: &'f NodeFacts, group: &'static str) -> Vec<FactChange<'f>> {
     let (Some(before), Some(now)) = (before.get(group), now.get(group)) else { return Vec::new() };
     let value = |all: &'f BTreeMap<String, String>, name: &str| all.get(name).map(String::as_str);
     let names: BTreeSet<&str> = before.keys().chain(now.keys()).map(String::as_str).collect();
-    let all = names.into_iter().map(|name| Change {
+    let all = names.into_iter().map(|name| FactChange {
         group,
         name,
         before: value(before, name),
@@ -85,7 +85,7 @@ fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<Ch
 }
 
 /// Returns whether a mount is gone or read-only, so that the comparison needs to know who uses it.
-pub(super) fn has_other_mounts(before: &Facts, now: &Facts) -> bool {
+pub(super) fn has_other_mounts(before: &NodeFacts, now: &NodeFacts) -> bool {
     changes(before, now, MOUNT).iter().any(|change| change.before.is_some())
 }
 
@@ -100,7 +100,7 @@ fn how_often(result: &str) -> &'static str {
 }
 
 /// Compares a node with its earlier facts.
-pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
+pub(super) fn compare(before: &NodeFacts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
     let of = |group| changes(before, &look.facts, group);
     let mut result = Comparison::default();
 
@@ -132,7 +132,7 @@ pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &As
 }
 
 /// Returns whether a mount comes and goes with a pod.
-fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) -> bool {
+fn is_mount_of_pod(mount: &str, before: &NodeFacts, look: &Look, paths: &HostPaths) -> bool {
     if facts::get(before, AT_BOOT, mount).is_some() {
         return false;
     }
@@ -143,7 +143,7 @@ fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) 
 }
 
 /// Adds to a baseline what a node has just before a reboot. New mounts and new disks in fstab must be there after it.
-pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
+pub(super) fn note_reboot(before: &mut NodeFacts, now: &NodeFacts) {
     let Some(mounts) = now.get(MOUNT) else { return };
     let disks = now.get(AT_BOOT).into_iter().flatten().filter(|(_, how)| *how == DISK);
     let new_disks = Vec::from_iter(disks.filter(|(name, _)| facts::get(before, AT_BOOT, name).is_none()));
@@ -155,8 +155,8 @@ pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
 }
 
 /// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
-fn is_retired(mount: &Change, before: &Facts, now: &Facts, asked: &Asked) -> bool {
-    let is_named = asked.has(effects::Change::Unmount, &mount.name.replace("\\040", " "));
+fn is_retired(mount: &FactChange, before: &NodeFacts, now: &NodeFacts, asked: &Asked) -> bool {
+    let is_named = asked.has(effects::HostChange::Unmount, &mount.name.replace("\\040", " "));
     let is_enabled = matches!(facts::get(now, AT_BOOT, mount.name), Some("enabled" | DISK));
     match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
         _ if mount.now.is_none() && is_enabled => false,
@@ -171,7 +171,7 @@ fn is_retired(mount: &Change, before: &Facts, now: &Facts, asked: &Asked) -> boo
 }
 
 impl Comparison {
-    fn lose(&mut self, change: &Change, name: &str, text: String, patience: Duration) {
+    fn lose(&mut self, change: &FactChange, name: &str, text: String, patience: Duration) {
         // Commas separate the names in `--accept`, and a shell must not need quotes for them.
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"./-_:".contains(c), "-");
         self.losses.push(Loss { name, text, fact: (change.group, change.name.to_string()), patience });
@@ -181,7 +181,7 @@ impl Comparison {
     fn lose_unless(
         &mut self,
         is_harmless: bool,
-        change: &Change,
+        change: &FactChange,
         name: &str,
         text: String,
         patience: Duration,
@@ -193,7 +193,7 @@ impl Comparison {
         }
     }
 
-    fn test(&mut self, change: &Change) {
+    fn test(&mut self, change: &FactChange) {
         let text = facts::failure_of(change.name);
         match (change.before, change.now) {
             (Some(before), Some(now)) if facts::is_worse(now, before) => {
@@ -204,7 +204,7 @@ impl Comparison {
         }
     }
 
-    fn registry(&mut self, change: &Change) {
+    fn registry(&mut self, change: &FactChange) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let registry = api::registry_of(change.name);
         let text = match now {
@@ -216,7 +216,7 @@ impl Comparison {
         }
     }
 
-    fn limit(&mut self, change: &Change, asked: &Asked) {
+    fn limit(&mut self, change: &FactChange, asked: &Asked) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let most = if change.name == "open-files" { MANY_FILES } else { f64::MAX };
         let amounts = |text: &str| {
@@ -233,23 +233,23 @@ impl Comparison {
         };
         let text =
             format!("the {} limit in pods changed from {} to {}", change.name, words(before), words(now));
-        // No application needs a core file to run.
+        // No workload needs a core file to run.
         let is_harmless = asked.limits
             || change.name == "core-file-size"
             || pairs.iter().all(|(before, now)| *now >= before * KEPT_SHARE);
         self.lose_unless(is_harmless, change, change.name, text, Duration::ZERO);
     }
 
-    fn mtu(&mut self, change: &Change, asked: &Asked) {
+    fn mtu(&mut self, change: &FactChange, asked: &Asked) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let text = format!("the MTU of {} changed from {before} to {now}", change.name);
         // To an unknown binary, a number can mean anything.
-        let is_asked = asked.effects.does_to(effects::Change::Mtu, Some(now)) == Answer::Yes;
+        let is_asked = asked.effects.does_to(effects::HostChange::Mtu, Some(now)) == Certainty::Yes;
         let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || is_asked;
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
 
-    fn resource(&mut self, change: &Change, asked: &Asked) {
+    fn resource(&mut self, change: &FactChange, asked: &Asked) {
         let amount = |text: Option<&str>| text.and_then(approximate).unwrap_or(0.0);
         let (before, now) = (amount(change.before), amount(change.now));
         let name = change.name;
@@ -271,13 +271,13 @@ impl Comparison {
         } else {
             let is_asked = asked.kubelet
                 || (name.starts_with("hugepages")
-                    && asked.effects.does_to(effects::Change::HugePages, None) != Answer::No);
+                    && asked.effects.does_to(effects::HostChange::HugePages, None) != Certainty::No);
             self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
         }
     }
 
     /// Compares something that a node either has or lacks.
-    fn feature(&mut self, change: &Change, asked: &Asked) {
+    fn feature(&mut self, change: &FactChange, asked: &Asked) {
         let name = change.name;
         let (has, lacks) = match change.group {
             ADDRESS => (format!("pods get an {name} address"), format!("pods get no {name} address")),
@@ -295,11 +295,11 @@ impl Comparison {
             return;
         }
         let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
-        let is_asked = change.group == HANDLER && asked.has(effects::Change::Runtime, name);
+        let is_asked = change.group == HANDLER && asked.has(effects::HostChange::Runtime, name);
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
-    fn csi_socket(&mut self, change: &Change) {
+    fn csi_socket(&mut self, change: &FactChange) {
         let name = change.name.to_lowercase();
         if change.now.is_none() && !self.losses.iter().any(|loss| loss.name == name) {
             self.lose(
@@ -311,7 +311,7 @@ impl Comparison {
         }
     }
 
-    fn route(&mut self, change: &Change, asked: &Asked) {
+    fn route(&mut self, change: &FactChange, asked: &Asked) {
         if change.now.is_some() {
             return;
         }
@@ -320,7 +320,7 @@ impl Comparison {
             "default" => "the default route is missing".to_string(),
             _ => format!("the route to {destination} is missing"),
         };
-        let is_asked = asked.has(effects::Change::RemoveRoute, destination);
+        let is_asked = asked.has(effects::HostChange::RemoveRoute, destination);
         self.lose_unless(
             is_asked || change.before != Some("static"),
             change,
@@ -330,7 +330,7 @@ impl Comparison {
         );
     }
 
-    fn node_port(&mut self, change: &Change) {
+    fn node_port(&mut self, change: &FactChange) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         if facts::is_worse(now, before) {
             let text = format!("other nodes cannot reach its NodePort {}{}", change.name, how_often(now));
@@ -338,7 +338,7 @@ impl Comparison {
         }
     }
 
-    fn host_port(&mut self, change: &Change, look: &Look) {
+    fn host_port(&mut self, change: &FactChange, look: &Look) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         if facts::is_worse(now, before) {
             // A pod without a readiness probe is Ready before it listens.
@@ -349,7 +349,7 @@ impl Comparison {
         }
     }
 
-    fn mount(&mut self, change: &Change, look: &Look, paths: &HostPaths, is_retired: bool) {
+    fn mount(&mut self, change: &FactChange, look: &Look, paths: &HostPaths, is_retired: bool) {
         let path = &change.name.replace("\\040", " ");
         let is_read_only = |value: &str| value.ends_with("read-only");
         let (mut text, is_worse) = match (change.before, change.now) {
@@ -373,7 +373,7 @@ impl Comparison {
         self.lose_unless(!matters || is_retired, change, path, text, PATIENCE);
     }
 
-    fn port(&mut self, change: &Change, before: &Facts, asked: &Asked) {
+    fn port(&mut self, change: &FactChange, before: &NodeFacts, asked: &Asked) {
         let port = change.name;
         // The kernel keeps only 15 characters of a name.
         let program = match facts::get(before, PORT, port).or(change.now).unwrap_or_default() {
@@ -399,11 +399,11 @@ impl Comparison {
             _ => asked.static_pods || asked.fewer_programs,
         };
         let is_asked =
-            (has_new_settings && change.group == PORT) || asked.has(effects::Change::ClosePort, port);
+            (has_new_settings && change.group == PORT) || asked.has(effects::HostChange::ClosePort, port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
-    fn service(&mut self, change: &Change, asked: &Asked) {
+    fn service(&mut self, change: &FactChange, asked: &Asked) {
         let name = change.name;
         let unit = format!("{name}.service");
         let is_for_volumes = STORAGE_SERVICES.contains(&name);
@@ -413,8 +413,8 @@ impl Comparison {
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
                 let is_asked = asked.fewer_packages
-                    || asked.has(effects::Change::Stop, name)
-                    || asked.has(effects::Change::Disable, name);
+                    || asked.has(effects::HostChange::Stop, name)
+                    || asked.has(effects::HostChange::Disable, name);
                 let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }
@@ -433,7 +433,7 @@ impl Comparison {
         }
     }
 
-    fn runtime_setting(&mut self, change: &Change, asked: &Asked) {
+    fn runtime_setting(&mut self, change: &FactChange, asked: &Asked) {
         if change.before == Some(OWN) && change.now.is_none() {
             let text = format!("containerd no longer applies your setting {}", change.name);
             self.lose_unless(asked.runtime, change, change.name, text, Duration::ZERO);
@@ -441,7 +441,7 @@ impl Comparison {
     }
 
     /// Compares the settings of the kubelet. Those that are no loss become one difference, because a new version changes several.
-    fn kubelet_settings(&mut self, before: &Facts, now: &Facts, asked: &Asked) {
+    fn kubelet_settings(&mut self, before: &NodeFacts, now: &NodeFacts, asked: &Asked) {
         let mut others = Vec::new();
         for change in changes(before, now, KUBELET) {
             let name = change.name;
@@ -470,7 +470,7 @@ impl Comparison {
         }
     }
 
-    fn system(&mut self, change: &Change) {
+    fn system(&mut self, change: &FactChange) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let is_noise =
             matches!((before.parse(), now.parse()), (Ok(before), Ok(now)) if !is_other_amount(before, now));

@@ -9,7 +9,7 @@ use runtime::action::Context;
 use serde_json::json;
 
 use super::ports::{HTTP_PORTS, is_http};
-use crate::api::{self, Source};
+use crate::api::{self, ListSource};
 use crate::verb::{Result, first_of};
 
 /// The maximum number of host ports for one node.
@@ -30,7 +30,7 @@ pub(super) struct HostPort {
 
 /// Lists the ports of a node. Those of Ready pods come first, and among them the usual ones of an ingress.
 pub(super) async fn of_node(cx: &Context, node: &Node) -> Result<Vec<HostPort>> {
-    let pods = api::pods_of(&api::client(&cx.ports)?, &node.name, Source::Cache).await?;
+    let pods = api::pods_of(&api::client(&cx.ports)?, &node.name, ListSource::Cache).await?;
     let mut all = Vec::new();
     for pod in pods.iter().filter(|pod| api::is_owned_by(pod, "DaemonSet")) {
         let (Some(owner), Some(spec)) = (api::controller(&pod.metadata), &pod.spec) else { continue };

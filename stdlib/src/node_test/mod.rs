@@ -26,15 +26,17 @@
 
 pub(crate) mod baseline;
 pub(crate) mod cluster;
+mod cluster_cache;
 mod compare;
 mod facts;
 mod hints;
 mod host_paths;
 mod host_ports;
 mod in_api;
-mod look;
 mod network;
 pub(crate) mod new_node;
+mod node_changes;
+mod observation;
 pub(crate) mod of_plan;
 mod on_host;
 pub(crate) mod outcome;
@@ -42,14 +44,12 @@ pub(crate) mod pod;
 mod policy;
 mod ports;
 mod reach;
-mod recent;
 mod registries;
 pub(crate) mod relaxed;
 pub(crate) mod repeat;
 mod settings;
 pub(crate) mod step;
 mod survey;
-mod turn;
 mod verdict;
 
 use std::any::Any;
@@ -58,28 +58,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::event::Event;
 use engine::inventory::Node;
-use engine::node_test::{Notes, Tested};
-use engine::plan::effects::Change::{Disks, Reboot, Start, Swap};
-use engine::plan::effects::{Answer, Effects};
+use engine::node_test::{NodeTestNotes, Tested};
+use engine::plan::effects::HostChange::{Disks, Reboot, Start, Swap};
+use engine::plan::effects::{Certainty, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::Finding;
 use futures::future::BoxFuture;
 use runtime::action::Context;
-use runtime::applications::OnWait;
 use runtime::failed_read::OrLog;
 use runtime::local_files;
-use runtime::node_tests::{Moment, NodeTests, TestedRun};
+use runtime::node_tests::{CheckpointMoment, NodeTests, TestedRun};
 use runtime::session::Session;
+use runtime::workloads::OnWait;
 
 use self::cluster::Checkpoints;
+use self::cluster_cache::Recent;
 use self::facts::{AT_BOOT, MOUNT};
-use self::recent::Recent;
-use self::turn::Turn;
+use self::node_changes::NodeChanges;
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -89,8 +89,8 @@ type RestartCheck = for<'c> fn(&'c Context, &'c Node, (bool, bool)) -> BoxFuture
 
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
-    let turns = turn::of_plan(&run.plan);
-    let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
+    let turns = node_changes::of_plan(&run.plan);
+    let is_test = |step: &Step| matches!(step.kind, VerbKind::NodeTest | VerbKind::Release);
     let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
     Arc::new(Tester {
@@ -107,21 +107,21 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
 }
 
 /// Returns whether a step is known to restart the kubelet.
-pub(crate) fn restarts_kubelet(step: &Step, effects: &Effects) -> bool {
-    let is_named = matches!(step.text_arg(Role::Service), Some("kubelet" | "kubelet.service"));
+pub(crate) fn restarts_kubelet(step: &Step, effects: &HostEffects) -> bool {
+    let is_named = matches!(step.text_arg(ArgumentRole::Service), Some("kubelet" | "kubelet.service"));
     Name::KubeletRestarted.is_in(&step.ensures)
-        || (step.kind == Kind::Restart && is_named)
-        || (step.kind == Kind::Command && effects.does_to(Start, Some("kubelet")) == Answer::Yes)
+        || (step.kind == VerbKind::Restart && is_named)
+        || (step.kind == VerbKind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
 }
 
 /// The tests of one run.
 struct Tester {
     plan: Arc<Plan>,
     /// The nodes and the node groups that the plan tests.
-    turns: HashMap<String, Turn>,
+    turns: HashMap<String, NodeChanges>,
     check_restart: RestartCheck,
     checkpoints: Option<Checkpoints>,
-    notes: Mutex<Notes>,
+    notes: Mutex<NodeTestNotes>,
     may_have_pods: AtomicBool,
     has_warned_of_policy: AtomicBool,
     recent: Recent,
@@ -135,7 +135,7 @@ impl Tester {
         tests.downcast_ref()
     }
 
-    fn notes(&self) -> MutexGuard<'_, Notes> {
+    fn notes(&self) -> MutexGuard<'_, NodeTestNotes> {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -173,7 +173,7 @@ impl NodeTests for Tester {
         let name = step.changed_node();
         let Some(node) = name.and_then(|name| cx.inventory.nodes.get(name)) else { return Ok(()) };
         let (host, effects) = (Host::named(cx, node), local_files::effects(step, &cx.playbook_dir));
-        let boots = Name::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Answer::Yes;
+        let boots = Name::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Certainty::Yes;
         let restarts = boots || restarts_kubelet(step, &effects);
         // A step that does more than restart may be the repair, and so may the restart of a node that is down.
         if !restarts || !effects.only_restart() || !node.ready || !host.has_systemd() {
@@ -181,13 +181,13 @@ impl NodeTests for Tester {
         }
 
         let mut facts = self.notes().before.get(&node.name).cloned().unwrap_or_default().facts;
-        let mut edits = Effects::default();
+        let mut edits = HostEffects::default();
         for earlier in self.plan.steps[..=id.0 as usize].iter().filter(|own| own.changed_node() == name) {
             edits.append(local_files::effects(earlier, &cx.playbook_dir));
         }
         // Swap that is on may have a source that kup cannot see, so a boot only ends it if the run has removed one.
         let ends_swap = facts::get(&facts, AT_BOOT, "swap").is_some()
-            || [Swap, Disks].iter().any(|change| edits.does_to(*change, None) == Answer::Yes);
+            || [Swap, Disks].iter().any(|change| edits.does_to(*change, None) == Certainty::Yes);
         (self.check_restart)(cx, node, (boots, boots && ends_swap)).await?;
 
         if boots && facts.contains_key(MOUNT) && !edits.commands().is_empty() {
@@ -223,8 +223,8 @@ impl NodeTests for Tester {
         Ok(())
     }
 
-    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool {
-        (moment == Moment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
+    fn has_checkpoint(&self, step: StepId, moment: CheckpointMoment) -> bool {
+        (moment == CheckpointMoment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
             || self.is_checkpoint_due(step, moment)
     }
 
@@ -232,7 +232,7 @@ impl NodeTests for Tester {
         &self,
         cx: &Context,
         step: StepId,
-        moment: Moment,
+        moment: CheckpointMoment,
         waiting: OnWait<'_>,
     ) -> Result<()> {
         self.pass_checkpoint(cx, step, moment, waiting).await

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeFacts;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
@@ -16,7 +16,7 @@ use super::facts::{
     self, API, DNS, FAILED, FROM_OTHER_NODE, LARGE_PACKETS, LIMIT, LOGS, MTU, NAME_SERVER, OK,
     SECOND_ADDRESS, TEST, TO_OTHER_NODE, subject_of,
 };
-use super::look::Look;
+use super::observation::Look;
 use super::on_host::Tools;
 use super::pod::Running;
 use super::reach::{self, CLOSED_PORT, Target, Try};
@@ -34,7 +34,7 @@ const LOOPBACK: &str = "1.0.0.127.in-addr.arpa";
 pub(super) async fn usable_name_servers(
     host: &Host,
     mut servers: Vec<IpAddr>,
-    before: &Facts,
+    before: &NodeFacts,
 ) -> Vec<IpAddr> {
     servers.truncate(3);
     if servers.is_empty() || facts::get(before, TEST, NAME_SERVER).is_some() {
@@ -65,7 +65,7 @@ pub(super) async fn try_pod(
     pod: &Running,
     tools: &Tools,
     name_servers: &[IpAddr],
-    before: &Facts,
+    before: &NodeFacts,
     look: &mut Look,
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
@@ -108,7 +108,7 @@ pub(super) async fn try_from_pod(
     pod: &Running,
     tools: &Tools,
     name_servers: &[IpAddr],
-    before: &Facts,
+    before: &NodeFacts,
     look: &mut Look,
 ) -> Result<()> {
     if !tools.reads_host() {

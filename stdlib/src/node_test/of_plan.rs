@@ -1,7 +1,7 @@
 //! What the plan says about the node tests: what they connect to, cannot test, or will probably find. None of this blocks the run.
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeFacts;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -12,15 +12,15 @@ use runtime::session::Session;
 use super::compare::STORAGE_SERVICES;
 use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
 use super::host_paths::{HostPaths, is_within};
-use super::look::untested;
+use super::observation::untested;
 use super::on_host::{self, Tools};
-use super::{host_ports, in_api, pod, policy, ports, turn};
+use super::{host_ports, in_api, node_changes, pod, policy, ports};
 use crate::api;
-use crate::applications::admission::failed_webhook;
 use crate::checks::nameless;
 use crate::finding::LOST_AT_BOOT;
 use crate::host::{Host, failure, together};
 use crate::verb::{Result, first_of};
+use crate::workloads::admission::failed_webhook;
 
 /// The checks before a reboot judge the disks of these directories, and what is mounted below them belongs to pods.
 const OF_KUBERNETES: [&str; 7] = [
@@ -107,7 +107,7 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
     let object = in_api::node(&kube, &node.name).await?;
     let mut gaps = in_api::read(cx, &kube, &object).await?.untested;
 
-    let refusal = match tools.image(&object, &Facts::new()) {
+    let refusal = match tools.image(&object, &NodeFacts::new()) {
         Some(image) => pod::create(cx, &object, &image).await?,
         None => Some(pod::NO_IMAGE.to_string()),
     };
@@ -120,7 +120,7 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
 /// Names the NodePorts and host ports that a run of the plan connects to.
 pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
     let connects =
-        |step: &&Step| step.work.is_wanted() && !step.is_turned_off() && turn::tries_node_ports(step);
+        |step: &&Step| step.work.is_wanted() && !step.is_turned_off() && node_changes::tries_node_ports(step);
     plan.steps.iter().find(connects)?;
     let has_peers = session
         .inventory
@@ -215,7 +215,7 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
 }
 
 /// Returns the mounts of a host that nothing restores at a boot. ZFS and automounters have their own tables.
-fn manual_mounts(facts: &Facts) -> Vec<String> {
+fn manual_mounts(facts: &NodeFacts) -> Vec<String> {
     let mut manual = Vec::new();
     for (mount, kind) in facts.get(MOUNT).into_iter().flatten() {
         let returns = facts::get(facts, AT_BOOT, mount).is_some()

@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use engine::node_test::Facts;
+use engine::node_test::NodeFacts;
 use runtime::action::Context;
 use runtime::port::Command;
 use serde_json::Value as Json;
 
+use super::cluster_cache;
 use super::facts::{self, HOST, MOUNT, PORT, ROUTE, SERVICE, SERVICE_UPDATES, TEST_POD};
-use super::look::{Look, untested};
-use super::recent;
+use super::observation::{Look, untested};
 use crate::host::Host;
 use crate::verb::Result;
 use crate::{api, scripts};
 
-/// The programs whose ports count, as the kernel names them. The user's applications come and go with their pods.
+/// The programs whose ports count, as the kernel names them. The user's workloads come and go with their pods.
 const OF_EACH_NODE: [&str; 4] = ["kubelet", "kube-proxy", "containerd", "crio"];
 const OF_CONTROL_PLANE: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller", "kube-scheduler"];
 
@@ -101,7 +101,7 @@ impl Tools {
     }
 
     /// Returns an image for the test pod that needs no registry. If the node has lost its pause image, the pod must show that.
-    pub(super) fn image(&self, node: &Json, before: &Facts) -> Option<String> {
+    pub(super) fn image(&self, node: &Json, before: &NodeFacts) -> Option<String> {
         let reported = node["status"]["images"].as_array().into_iter().flatten();
         let reported = reported.flat_map(|image| image["names"].as_array().into_iter().flatten());
         let reported = reported.filter_map(Json::as_str).filter(|name| is_pause(name));
@@ -124,7 +124,7 @@ fn release_of(image: &str) -> Vec<u32> {
 }
 
 /// Returns all that the script for hosts prints.
-pub(super) async fn ask(host: &Host) -> Result<Facts> {
+pub(super) async fn ask(host: &Host) -> Result<NodeFacts> {
     Ok(facts::read(&host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await?))
 }
 
@@ -158,7 +158,7 @@ pub(super) async fn read(
     if let Some(routes) = read.get_mut(ROUTE)
         && routes.keys().any(|destination| destination != "default")
     {
-        let networks = recent::pod_networks(cx).await?;
+        let networks = cluster_cache::pod_networks(cx).await?;
         routes.retain(|destination, _| !networks.contains(destination));
     }
 
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_the_newest_pause_image_and_no_application() {
+    fn takes_the_newest_pause_image_and_no_workload() {
         let names = [
             "registry.k8s.io/pause:3.9",
             "registry.k8s.io/pause:3.10",
@@ -241,7 +241,7 @@ mod tests {
         ];
         let node = json!({"status": {"images": [{"names": names}]}});
         assert_eq!(
-            Tools::default().image(&node, &Facts::new()).as_deref(),
+            Tools::default().image(&node, &NodeFacts::new()).as_deref(),
             Some("registry.k8s.io/pause:3.10")
         );
     }
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn names_what_a_missing_program_leaves_out() {
+    fn names_what_a_missing_program_excludes() {
         let tools = Tools { missing: vec!["nsenter".to_string()], ..Tools::default() };
         assert!(tools.reads_host() && !tools.enters_pods());
         assert_eq!(tools.untested(), ["pod networking, because the node has no `nsenter`"]);

@@ -1,11 +1,11 @@
 //! How a node test ends: what a pass reports, what a failure says, and which regressions the user has accepted.
 
 use dsl::value::Value;
-use engine::applications::{NO_TRAFFIC, Noted, Traffic};
 use engine::event::Event;
 use engine::inventory::Node;
-use engine::node_test::{Facts, Tested};
-use engine::problem::{Culprit, Failure, Finding};
+use engine::node_test::{NodeFacts, Tested};
+use engine::problem::{Failure, Finding, RootCause};
+use engine::workloads::{NO_TRAFFIC, Noted, Traffic};
 use runtime::action::{Context, Progress};
 use runtime::failed_read::{OrLog, retried};
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::facts::{
     self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, HOST, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
     REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
-use super::verdict::Verdict;
+use super::verdict::NodeTestVerdict;
 use super::{Tester, hints, in_api, new_node};
 use crate::api;
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
@@ -56,7 +56,7 @@ pub fn name_to_accept(finding: &Finding, node: Option<&str>) -> Option<String> {
     Some(proposed.name())
 }
 
-/// Returns whether a regression can stop every application if it is accepted for all nodes.
+/// Returns whether a regression can stop every workload if it is accepted for all nodes.
 fn cuts_pods_off(name: &str) -> bool {
     if facts::is_test(name) {
         return !matches!(name, facts::LOGS | facts::CLOCK);
@@ -101,12 +101,12 @@ async fn note_traffic(cx: &Context, node: &Node) -> Result<()> {
     let services = balancers::all(&kube).await?.unwrap_or_default();
     if services.iter().any(balancers::has_address) {
         let noted = Noted { node: node.name.clone(), traffic: Some(Traffic::Unmanaged), ..Noted::default() };
-        (tester.send)(Event::ApplicationsNoted(Box::new(noted)));
+        (tester.send)(Event::WorkloadsNoted(Box::new(noted)));
     }
     Ok(())
 }
 
-impl Verdict {
+impl NodeTestVerdict {
     fn has_pod(&self) -> bool {
         facts::get(&self.look.facts, TEST, POD) == Some(OK)
     }
@@ -136,7 +136,7 @@ impl Verdict {
     }
 
     /// Returns the failure of a node with regressions. Keeps it cordoned, and records them on it.
-    pub(super) async fn failure(self, cx: &Context, node: &Node, culprit: Culprit) -> Failure {
+    pub(super) async fn failure(self, cx: &Context, node: &Node, root_cause: RootCause) -> Failure {
         let mut texts = Vec::new();
         for loss in &self.losses {
             if loss.name.ends_with(".service") {
@@ -161,7 +161,7 @@ impl Verdict {
         let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
         places.sort();
         places.dedup();
-        let hint = if culprit.as_node().or(new_node::group_of(cx)).is_some() {
+        let hint = if root_cause.as_node().or(new_node::group_of(cx)).is_some() {
             shown(cx, &hints::of_node(node, &self.losses))
         } else {
             hints::of_cluster(&self.losses).to_string()
@@ -174,18 +174,18 @@ impl Verdict {
             failure.class = refused.class;
             failure.add_remark(&format!("{} may still receive pods: {}", node.name, refused.message));
         }
-        if culprit.as_node().is_some()
+        if root_cause.as_node().is_some()
             && let Err(unnoted) = self.note_on_node(cx, node).await
         {
             failure.add_remark(&format!("could not record this for later runs: {}", unnoted.message));
         }
         retried(&cx.ports, || note_traffic(cx, node)).await.or_log();
-        failure.blaming(culprit.lasting())
+        failure.blaming(root_cause.lasting())
     }
 
     /// Notes the losses on a node that kup has cordoned. Otherwise a later run would take the broken state for the usual one.
     async fn note_on_node(&self, cx: &Context, node: &Node) -> Result<()> {
-        let mut lost = Facts::new();
+        let mut lost = NodeFacts::new();
         for Loss { fact: (group, name), .. } in &self.losses {
             let partner = match *group {
                 KUBELET => OWN_KUBELET,

@@ -16,7 +16,7 @@ use serde_json::{Value as Json, json};
 
 use super::Tester;
 use super::facts::{self, ADDRESS, FULL, POD, TEST_POD, subject_of};
-use super::look::Look;
+use super::observation::Look;
 use crate::api::{self, TEST_POD as MARK};
 use crate::health::pod as health;
 use crate::host::hash;

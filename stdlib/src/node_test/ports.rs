@@ -10,7 +10,7 @@ use runtime::action::Context;
 use serde_json::Value as Json;
 
 use super::facts::{self, HOST_PORT, NODE_PORT, OK, PORT, REACHED_PORT};
-use super::look::{Extras, Look};
+use super::observation::{Extras, Look};
 use super::other_nodes;
 use super::reach::{self, Target, Try};
 use crate::api;

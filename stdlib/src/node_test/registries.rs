@@ -10,14 +10,14 @@ use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
 use super::facts::{self, FAILED, OK, REGISTRY};
-use super::look::Look;
+use super::observation::Look;
 use super::on_host::Tools;
 use super::other_nodes;
-use crate::api::{self, Source, registry_of};
-use crate::applications::pre_cordon::pull::demands_credentials;
+use crate::api::{self, ListSource, registry_of};
 use crate::host::{Host, failure};
 use crate::scripts;
 use crate::verb::Result;
+use crate::workloads::pre_cordon::pull::demands_credentials;
 
 /// The answer of a registry that wants a password. It is between [`OK`] and [`FAILED`].
 pub(super) const LOGIN: &str = "login";
@@ -30,7 +30,7 @@ const MOST: usize = 8;
 
 /// Returns one repository for each registry of a node's pods.
 pub(super) async fn of_pods(cx: &Context, node: &Node) -> Result<Vec<String>> {
-    let pods = api::pods_of(&api::client(&cx.ports)?, &node.name, Source::Cache).await?;
+    let pods = api::pods_of(&api::client(&cx.ports)?, &node.name, ListSource::Cache).await?;
     let containers = pods.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
     let mut repositories = BTreeMap::new();
     for repository in containers.filter_map(|container| container.image.as_deref()).map(api::without_tag) {

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use engine::node_test::Facts;
-use engine::plan::effects::{Answer, Change, Effects};
+use engine::node_test::NodeFacts;
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, StepId};
 use engine::problem::Finding;
 use indexmap::{IndexMap, IndexSet};
@@ -13,30 +13,30 @@ use runtime::local_files;
 
 use super::compare::STORAGE_SERVICES;
 use super::facts::{MOUNT, PORT, ROUTE, SERVICE};
-use super::{on_host, turn};
+use super::{node_changes, on_host};
 use crate::checks::nameless;
 use crate::host::{Host, failure, together};
 
 /// The groups of facts that an argument can name, each with the change that removes such a fact.
-const NAMED: [(&str, Change); 4] = [
-    (MOUNT, Change::Unmount),
-    (PORT, Change::ClosePort),
-    (ROUTE, Change::RemoveRoute),
-    (SERVICE, Change::Stop),
+const NAMED: [(&str, HostChange); 4] = [
+    (MOUNT, HostChange::Unmount),
+    (PORT, HostChange::ClosePort),
+    (ROUTE, HostChange::RemoveRoute),
+    (SERVICE, HostChange::Stop),
 ];
 
 /// The changes that have no subject.
-const SETTINGS: [(Change, &str); 4] = [
-    (Change::Kubelet, "new kubelet settings"),
-    (Change::Runtime, "new runtime settings"),
-    (Change::StaticPods, "closed control plane ports"),
-    (Change::HugePages, "fewer huge pages"),
+const SETTINGS: [(HostChange, &str); 4] = [
+    (HostChange::Kubelet, "new kubelet settings"),
+    (HostChange::Runtime, "new runtime settings"),
+    (HostChange::StaticPods, "closed control plane ports"),
+    (HostChange::HugePages, "fewer huge pages"),
 ];
 
 /// Returns a warning for each mount, port, route or service of a tested node that an unknown binary names.
 pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)> {
     let mut nodes = Vec::new();
-    for (name, turn) in turn::of_plan(plan) {
+    for (name, turn) in node_changes::of_plan(plan) {
         let effects = turn.asked(plan, &cx.playbook_dir, &Default::default()).effects;
         if effects.commands().iter().any(|command| command.is_unknown_with_arguments())
             && let (Some(test), Some(node)) = (turn.last_test, cx.inventory.nodes.get(&name))
@@ -62,14 +62,14 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
         .collect()
 }
 
-fn named_facts(effects: &Effects, facts: &Facts) -> Vec<String> {
+fn named_facts(effects: &HostEffects, facts: &NodeFacts) -> Vec<String> {
     let mut texts = Vec::new();
     for (group, change) in NAMED {
         for name in facts.get(group).into_iter().flat_map(|known| known.keys()) {
             let matters =
                 if group == SERVICE { STORAGE_SERVICES.contains(&name.as_str()) } else { name != "/" };
             if matters
-                && effects.does_to(change, Some(name)) == Answer::Unknown
+                && effects.does_to(change, Some(name)) == Certainty::Unknown
                 && let Some(command) = effects.cause(change, Some(name))
             {
                 texts.push(format!(
@@ -99,10 +99,10 @@ pub fn notes(plan: &Plan, playbook_dir: &Path) -> IndexSet<String> {
 
         let effects = local_files::effects(step, playbook_dir);
         let answer = |change| match change {
-            Change::Kubelet | Change::Runtime => turn::may_configure(step, &effects, change),
+            HostChange::Kubelet | HostChange::Runtime => node_changes::may_configure(step, &effects, change),
             _ => effects.does_to(change, None),
         };
-        let accepted = SETTINGS.iter().filter(|(change, _)| answer(*change) == Answer::Unknown);
+        let accepted = SETTINGS.iter().filter(|(change, _)| answer(*change) == Certainty::Unknown);
         let accepted = Vec::from_iter(accepted.map(|(_, what)| *what)).join(" and ");
         if !accepted.is_empty() {
             let step = step.short_text();

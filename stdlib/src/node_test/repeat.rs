@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use engine::plan::Step;
 use runtime::action::{Context, Progress};
-use runtime::applications::OnWait;
 use runtime::failed_read::retried;
 use runtime::step_warnings::warn_in_step;
+use runtime::workloads::OnWait;
 
 use super::Tester;
 use super::step::poll_node;

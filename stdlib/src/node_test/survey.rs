@@ -7,7 +7,7 @@ use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
 use super::facts::{self, API, FLAKY, FROM_OTHER_NODE, OK, POD, SECOND_ADDRESS, TEST};
-use super::look::{self, Look};
+use super::observation::{self, Look};
 
 const AT_ONCE: usize = 20;
 
@@ -23,7 +23,7 @@ pub(super) async fn of_all_nodes(cx: &Context) -> Survey {
     for node in
         cx.inventory.nodes.values().filter(|node| node.ready && !node.windows && !node.outside_cluster)
     {
-        looks.push(async move { (node, look::once(cx, node).await) });
+        looks.push(async move { (node, observation::once(cx, node).await) });
     }
 
     let mut scores = IndexMap::new();

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{Before, Facts};
-use engine::problem::Culprit;
+use engine::node_test::{NodeBaseline, NodeFacts};
+use engine::problem::RootCause;
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
@@ -16,10 +16,11 @@ use super::facts::{
 };
 use super::host_paths::HostPaths;
 use super::host_ports::{self, HostPort, START_PATIENCE};
-use super::look::{self, Extras, Look};
-use super::turn::Asked;
+use super::node_changes::Asked;
+use super::observation::{self, Extras, Look};
 use super::{
-    Tester, baseline, cluster, in_api, new_node, other_nodes, outcome, policy, ports, recent, registries,
+    Tester, baseline, cluster, cluster_cache, in_api, new_node, other_nodes, outcome, policy, ports,
+    registries,
 };
 use crate::args::{TryNodeArgs, VerbArgs};
 use crate::finding::LOST_FLAG;
@@ -50,9 +51,9 @@ pub(super) struct History {
 }
 
 /// The result of one look at a node.
-pub(super) struct Verdict {
+pub(super) struct NodeTestVerdict {
     /// The facts with which the node was compared.
-    pub(super) expected: Facts,
+    pub(super) expected: NodeFacts,
     pub(super) look: Look,
     /// The regressions that are not accepted.
     pub(super) losses: Vec<Loss>,
@@ -64,8 +65,8 @@ pub(super) struct Verdict {
     pub(super) has_record: bool,
 }
 
-impl Verdict {
-    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
+impl NodeTestVerdict {
+    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<NodeTestVerdict> {
         let kube = api::client(&cx.ports)?;
         let object = in_api::node(&kube, &node.name).await?;
         let (before, mut asked) = noted(cx, node, history.follows_soak);
@@ -90,10 +91,10 @@ impl Verdict {
         let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
 
         let extras = extras(cx, node, &expected, is_unchanged).await?;
-        let mut look = look::at(cx, node, &expected, &extras).await?;
+        let mut look = observation::at(cx, node, &expected, &extras).await?;
         if !look.unknown.is_empty() && expected.is_empty() {
             // No baseline makes the step insist on these facts, so a single error would leave them out.
-            look = look::at(cx, node, &expected, &extras).await?;
+            look = observation::at(cx, node, &expected, &extras).await?;
         }
         if new_node::group_of(cx).is_some() {
             new_node::resize(&mut expected, &look.facts);
@@ -112,7 +113,7 @@ impl Verdict {
 
         let mut paths = HostPaths::default();
         if compare::has_other_mounts(&expected, &look.facts) {
-            paths = recent::host_paths(cx).await?.resolved_on(&Host::named(cx, node)).await?;
+            paths = cluster_cache::host_paths(cx).await?.resolved_on(&Host::named(cx, node)).await?;
             for kind in &paths.forbidden {
                 look.cannot_test(&format!("the mounts that {kind}s use"), "kup is not allowed to list them");
             }
@@ -122,7 +123,7 @@ impl Verdict {
         losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
         name_uncompared(&baseline, &mut look);
 
-        let mut verdict = Verdict {
+        let mut verdict = NodeTestVerdict {
             expected,
             look,
             losses: Vec::new(),
@@ -179,7 +180,10 @@ impl Verdict {
                 (None, Some(_)) => "it fails on other nodes too",
                 (None, None) => "it fails, and there is no baseline to compare with",
             };
-            old.push(look::untested(facts::subject_of(test), &format!("{why}: {}", facts::failure_of(test))));
+            old.push(observation::untested(
+                facts::subject_of(test),
+                &format!("{why}: {}", facts::failure_of(test)),
+            ));
         }
         for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
             if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
@@ -188,27 +192,27 @@ impl Verdict {
                 } else {
                     "it was already failing before the change"
                 };
-                old.push(look::untested(&format!("NodePort {port}"), why));
+                old.push(observation::untested(&format!("NodePort {port}"), why));
             }
         }
         self.look.untested.extend(old);
     }
 
-    pub(super) fn culprit(&self, cx: &Context, node: &Node) -> Culprit {
+    pub(super) fn root_cause(&self, cx: &Context, node: &Node) -> RootCause {
         let is_shared = |loss: &Loss| loss.fact.0 == TEST && self.look.fails_elsewhere.contains(&loss.fact.1);
         // The API server and etcd of a control plane node can be the other side.
         let is_elsewhere = !node.control_plane && self.losses.iter().all(is_shared);
         // A run cannot leave out or roll back a node that a provider has created.
         if is_elsewhere || new_node::group_of(cx).is_some() {
-            Culprit::cluster()
+            RootCause::cluster()
         } else {
-            Culprit::node(&node.name)
+            RootCause::node(&node.name)
         }
     }
 }
 
 /// Returns what the run knows of a node, and which changes it asks for.
-fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (Before, Asked) {
+fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (NodeBaseline, Asked) {
     let Some(tester) = Tester::of(cx) else { return Default::default() };
     if let Some(group) = new_node::group_of(cx) {
         let mut before = tester.notes().before.get(group).cloned().unwrap_or_default();
@@ -232,7 +236,7 @@ fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (Before, Asked) {
 }
 
 /// Returns the registries and the ports that the baseline has results for. An unchanged node gets the NodePorts of the plan.
-async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
+async fn extras(cx: &Context, node: &Node, expected: &NodeFacts, is_unchanged: bool) -> Result<Extras> {
     let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
@@ -240,10 +244,10 @@ async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool)
     let tries_node_ports = TryNodeArgs::of(cx)?.tries_node_ports;
     if tries_node_ports && let Some(tried) = expected.get(NODE_PORT) {
         // The port of a deleted Service can belong to a database by now.
-        node_ports.extend(recent::node_ports(cx).await?.iter().flatten().cloned());
+        node_ports.extend(cluster_cache::node_ports(cx).await?.iter().flatten().cloned());
         node_ports.retain(|port| tried.contains_key(&port.number));
     } else if tries_node_ports && is_unchanged {
-        match &*recent::node_ports(cx).await? {
+        match &*cluster_cache::node_ports(cx).await? {
             Some(exposed) => node_ports.extend(exposed.iter().take(ports::MOST).cloned()),
             None => warn_in_step("kup is not allowed to list Services, so NodePorts were not tested".into()),
         }
@@ -277,7 +281,7 @@ fn await_unready_servers(ports: &[HostPort], waited: Duration, losses: &mut Vec<
 }
 
 /// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.
-fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Vec<Loss> {
+fn unproven(expected: &NodeFacts, lost: &NodeFacts, look: &Look, has_losses: bool) -> Vec<Loss> {
     let loss = |group, name: &String, text| Loss {
         name: name.clone(),
         text,
@@ -307,7 +311,7 @@ fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Ve
 }
 
 /// Handles the tests that passed before, and now have neither a result nor an error.
-fn note_vanished_tests(expected: &Facts, look: &mut Look) {
+fn note_vanished_tests(expected: &NodeFacts, look: &mut Look) {
     let is_explained = !look.untested.is_empty() || !look.unknown.is_empty();
     for (test, before) in expected.get(TEST).into_iter().flatten() {
         if before != OK || facts::get(&look.facts, TEST, test).is_some() || look.unknown.contains_key(test) {
@@ -323,7 +327,7 @@ fn note_vanished_tests(expected: &Facts, look: &mut Look) {
 }
 
 /// Names the facts that are unknown, or that only one side of the comparison has.
-fn name_uncompared(baseline: &Facts, look: &mut Look) {
+fn name_uncompared(baseline: &NodeFacts, look: &mut Look) {
     for (fact, error) in look.unknown.clone() {
         look.cannot_test(facts::subject_of(&fact), &error);
     }
@@ -345,7 +349,7 @@ fn name_uncompared(baseline: &Facts, look: &mut Look) {
 }
 
 /// Expects the essential tests to pass even if nothing shows that they ever did. Returns why a policy may forbid them.
-async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> Result<Option<String>> {
+async fn expect_essentials(cx: &Context, look: &Look, expected: &mut NodeFacts) -> Result<Option<String>> {
     let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
     let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
     if open.iter().any(|test| *test != POD)
@@ -365,7 +369,7 @@ async fn expect_like_another_node(
     cx: &Context,
     node: &Node,
     look: &Look,
-    expected: &mut Facts,
+    expected: &mut NodeFacts,
     history: &mut History,
 ) -> Result<()> {
     let unknown: Vec<&str> =
@@ -377,7 +381,7 @@ async fn expect_like_another_node(
     if history.reference.is_none() {
         // If the first one is broken in the same way, the second one shows it.
         for other in other_nodes(cx, node, 2) {
-            let there = match look::once(cx, other).await {
+            let there = match observation::once(cx, other).await {
                 Err(failure) if failure.is_absence() => continue,
                 there => there?,
             };

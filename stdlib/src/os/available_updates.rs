@@ -118,7 +118,7 @@ impl NewMinor {
     }
 
     /// Returns the warning that an upgrade of the system leaves it out.
-    pub(super) fn left_out(&self, node: &str) -> Finding {
+    pub(super) fn excluded(&self, node: &str) -> Finding {
         let text = format!("kup skips the update of {}, because it changes the minor version", self.text());
         let hint =
             "upgrade the runtime with std/containerd, or set `container_runtime` during a Kubernetes upgrade";

@@ -15,7 +15,7 @@ use crate::verb::Result;
 
 /// Returns the packages that the command of the upgrade must leave out, or the finding that prevents it. kup cannot tell a script
 /// to leave out a package.
-pub(super) fn to_leave_out(
+pub(super) fn to_exclude(
     packages: &Packages<'_>,
     updates: &Updates,
     has_script: bool,
@@ -67,13 +67,13 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
 
     let updates = Updates::of(&packages).await?;
     let has_script = OsUpgradeArgs::of(cx)?.script.is_some();
-    if let Err(finding) = to_leave_out(&packages, &updates, has_script) {
+    if let Err(finding) = to_exclude(&packages, &updates, has_script) {
         findings.refuse(*finding);
         return Ok(findings);
     }
 
     for runtime in &updates.runtimes {
-        findings.warn(runtime.left_out(&node.name));
+        findings.warn(runtime.excluded(&node.name));
     }
     if !unheld.is_empty() {
         // The run reads the package index again.

@@ -36,7 +36,7 @@ impl Action for OsUpgrade {
         let host = Host::of(cx)?;
         let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
         let mut warnings = Vec::from_iter(available_updates::newer_release(cx, &host).await?);
-        warnings.extend(updates.runtimes.iter().map(|runtime| runtime.left_out(&host.name)));
+        warnings.extend(updates.runtimes.iter().map(|runtime| runtime.excluded(&host.name)));
         if updates.own.is_empty() {
             let findings = Findings { warnings, ..Findings::default() };
             let summary = format!("{} has no pending package updates", host.name);
@@ -68,7 +68,7 @@ impl Action for OsUpgrade {
             // The plan has named the new version of the runtime, and the user answers for the script.
             updates.runtimes.clear();
         }
-        let except = match holds::to_leave_out(&packages, &updates, script.is_some()) {
+        let except = match holds::to_exclude(&packages, &updates, script.is_some()) {
             Ok(except) => except,
             Err(finding) => return Err(Failure::last(finding.text.clone()).with_hint(finding.hint.clone())),
         };

@@ -56,7 +56,7 @@ pub(crate) struct Downloaded {
 }
 
 /// The answer of a program.
-pub(crate) enum Answer {
+pub(crate) enum BinaryAnswer {
     /// It has succeeded, with this output.
     Accepted(Output),
     /// It has failed, with these errors.
@@ -103,17 +103,17 @@ impl Downloaded {
     }
 
     /// Runs the program. The arguments must be some with which it only reads.
-    pub(crate) async fn ask(&self, host: &Host, args: &[String], input: &str) -> Result<Answer> {
+    pub(crate) async fn ask(&self, host: &Host, args: &[String], input: &str) -> Result<BinaryAnswer> {
         let script = scripts::ASK.argv(&[&self.file, self.name]);
         let command = Command::read(script.iter().chain(args)).as_root();
         let output = host.run(Command { stdin: input.into(), ..command }).await?;
         Ok(match output.code {
-            0 => Answer::Accepted(output),
+            0 => BinaryAnswer::Accepted(output),
             // kubeadm can exit with 3 after a failed validation.
-            1 | 3 => Answer::Refused(failure::printable(&output.stderr)),
+            1 | 3 => BinaryAnswer::Refused(failure::printable(&output.stderr)),
             code => {
                 let cause = failure::printable(output.stderr.lines().last().unwrap_or_default());
-                Answer::Unasked(format!(
+                BinaryAnswer::Unasked(format!(
                     "kup falls back to its data tables, because {} cannot run the new {}: exit code {code}: {cause}",
                     host.name, self.name
                 ))

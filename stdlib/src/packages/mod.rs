@@ -14,7 +14,7 @@ use crate::host::{Host, failure, words};
 use crate::verb::Result;
 
 pub use self::installation::released_holds;
-pub(crate) use self::project::Project;
+pub(crate) use self::project::PackageProject;
 pub(crate) use self::tool::manager_of;
 pub use self::tool::manager_of_system;
 
@@ -97,7 +97,7 @@ pub(crate) struct Packages<'a> {
     pub(crate) host: &'a Host,
     tool: &'static dyn Tool,
     /// Whose repository the methods mean.
-    project: Project,
+    project: PackageProject,
     /// Additional options for commands that read a repository.
     pub(crate) options: Vec<String>,
 }
@@ -122,11 +122,11 @@ impl<'a> Packages<'a> {
     }
 
     fn with(host: &'a Host, manager: PackageManager) -> Packages<'a> {
-        Packages { host, tool: tool::of(manager), project: Project::Kubernetes, options: Vec::new() }
+        Packages { host, tool: tool::of(manager), project: PackageProject::Kubernetes, options: Vec::new() }
     }
 
     /// Chooses another project.
-    pub(crate) fn of_project(self, project: Project) -> Packages<'a> {
+    pub(crate) fn of_project(self, project: PackageProject) -> Packages<'a> {
         Packages { project, ..self }
     }
 
@@ -138,7 +138,7 @@ impl<'a> Packages<'a> {
     /// Returns the repository of the project, if kup can point it at another minor release. Otherwise the packages come from
     /// whichever repository of the node offers them.
     pub(crate) async fn repository(&self) -> Result<Option<Repository>> {
-        if self.project == Project::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
+        if self.project == PackageProject::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
     }
 
     /// Uses the repository of a minor release from now on, or that of a mirror, without changing the
@@ -162,7 +162,7 @@ impl<'a> Packages<'a> {
     /// Uses the repository with the minor release of an older package from now on, with a new index. The node's file stays.
     async fn use_repository_of(&mut self, old: &Package) -> Result<()> {
         let mut is_fresh = false;
-        if self.project != Project::Other
+        if self.project != PackageProject::Other
             && let Some(version) = kubernetes(&old.version)
         {
             let base = self.base_for(&version).await?;

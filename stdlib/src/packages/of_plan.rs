@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dsl::program::{Kind, Property};
+use dsl::program::{Property, VerbKind};
 use engine::claim::Name;
 use engine::inventory::Node;
-use engine::plan::effects::{Answer, Change, Effects};
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -83,7 +83,7 @@ fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Re
         let effects = local_files::effects(step, playbook_dir);
         let Some(node) = step.node.as_deref() else {
             // It may publish a package, or configure the nodes with another tool.
-            has_local_command |= !effects.only(&[Change::Files]);
+            has_local_command |= !effects.only(&[HostChange::Files]);
             continue;
         };
         let earlier = nodes.entry(node).or_default();
@@ -108,14 +108,14 @@ fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Re
 
 /// Returns whether a step may change repositories or packages in a way that kup cannot foresee. An unknown binary may, so a
 /// missing package is then a warning that says so.
-fn may_change_packages(step: &Step, effects: &Effects) -> bool {
+fn may_change_packages(step: &Step, effects: &HostEffects) -> bool {
     if EnsurePackagesArgs::is_of(step) {
         return !step.later.is_empty();
     }
-    [Change::Repositories, Change::Packages, Change::Holds]
+    [HostChange::Repositories, HostChange::Packages, HostChange::Holds]
         .iter()
-        .any(|change| effects.does(*change) != Answer::No)
-        || (step.kind == Kind::File && step.written_file().is_none())
+        .any(|change| effects.does(*change) != Certainty::No)
+        || (step.kind == VerbKind::File && step.written_file().is_none())
         || Name::Repository.is_in(&step.ensures)
         || step.has(Property::ChangesPackages)
 }

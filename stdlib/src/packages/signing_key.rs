@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 
 /// A key with its signatures and subkeys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Key {
+pub(crate) struct SigningKey {
     /// The packet of the key itself. It stays the same when the key is renewed.
     material: Vec<u8>,
     /// All packets that belong to the key.
@@ -19,7 +19,7 @@ pub(crate) struct Key {
 
 /// The keys of a keyring.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Keyring(Vec<Key>);
+pub(crate) struct Keyring(Vec<SigningKey>);
 
 /// The packet types that matter here.
 const SIGNATURE: u8 = 2;
@@ -40,14 +40,14 @@ impl Keyring {
             Ok(text) if text.contains(BEGIN) => dearmored(text)?,
             _ => bytes.to_vec(),
         };
-        let mut keys: Vec<Key> = Vec::new();
+        let mut keys: Vec<SigningKey> = Vec::new();
         // The creation time of the signature that set the expiry of the current key.
         let mut made = 0;
         let mut rest = plain.as_slice();
         while !rest.is_empty() {
             let (tag, body, length) = packet(rest)?;
             if tag == PUBLIC_KEY {
-                keys.push(Key { material: body.to_vec(), packets: Vec::new(), ends: None });
+                keys.push(SigningKey { material: body.to_vec(), packets: Vec::new(), ends: None });
                 made = 0;
             }
             let key = keys.last_mut()?;

@@ -92,7 +92,7 @@ async fn try_surge(
     let mut cluster = match drain_forecast::read(&cx.ports).await {
         Ok((cluster, _)) => cluster,
         // Without the rights for a forecast, no budget counts as freed.
-        Err(failure) if failure.class == Class::Final => drain_forecast::Cluster::default(),
+        Err(failure) if failure.class == Class::Final => drain_forecast::ForecastCluster::default(),
         Err(failure) => return Err(failure),
     };
     drain_forecast::expect_waits(kube, &mut cluster, true).await?;
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ignores_budgets_whose_pods_are_on_nodes_that_are_left_out() {
+    async fn ignores_budgets_whose_pods_are_on_nodes_that_are_excluded() {
         let cluster = Cluster::new();
         for name in ["w1", "w2"] {
             cluster.node(name, "v1.33.4", false);

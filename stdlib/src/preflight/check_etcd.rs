@@ -8,11 +8,11 @@ use runtime::failed_read::OrLog;
 
 use crate::checks::{Findings, nameless};
 use crate::components::configuration::CLUSTER;
-use crate::components::etcd::cluster::{Etcd, ListedMember};
-use crate::etcd::releases::{self, Upgrade};
+use crate::components::etcd::cluster::{EtcdClient, ListedMember};
+use crate::etcd::releases::{self, EtcdUpgrade};
 use crate::etcd::snapshot_tool::{self, SnapshotTool};
 use crate::finding::{ETCD_BROKEN, ETCD_MEMBERS, ETCD_UNKNOWN};
-use crate::health::{etcd, lost};
+use crate::health::{etcd, lost_node};
 use crate::host::Host;
 use crate::host::rancher::embedded_etcd;
 use crate::kubeadm::etcd_servers;
@@ -33,7 +33,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         return without_hosts(cx);
     };
     let host = Host::named(cx, known.iter().find(|node| node.ready).unwrap_or(first));
-    let etcd = Etcd::on(&host).await?;
+    let etcd = EtcdClient::on(&host).await?;
     let status = match etcd.healthy().await {
         Ok(status) => status,
         Err(failure) => return Err(unhealthy(cx, &etcd, failure).await),
@@ -62,7 +62,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let last = args::version(cx, "last").ok();
     let patched = args::versions(cx, "patched");
     let patches = if is_of_kubeadm { Some(patched.as_slice()) } else { None };
-    let upgrade = Upgrade {
+    let upgrade = EtcdUpgrade {
         to: to.as_ref(),
         pinned: pinned.as_deref(),
         last: last.as_ref(),
@@ -75,8 +75,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 /// Completes the failure for an unhealthy etcd.
-async fn unhealthy(cx: &Context, etcd: &Etcd, mut failure: Failure) -> Failure {
-    let lost = lost::etcd_members(&cx.ports, &cx.inventory, etcd).await.or_log().unwrap_or_default();
+async fn unhealthy(cx: &Context, etcd: &EtcdClient, mut failure: Failure) -> Failure {
+    let lost = lost_node::etcd_members(&cx.ports, &cx.inventory, etcd).await.or_log().unwrap_or_default();
     if !lost.is_empty() {
         failure.hint = Vec::from_iter(lost.into_iter().map(|(_, advice)| advice)).join("; ").into();
     }
@@ -117,7 +117,7 @@ async fn pinned_tag(cx: &Context) -> Result<Option<String>> {
 }
 
 /// Returns the hosts that need their own etcdutl, and have none. A restore runs it on each of them.
-async fn without_snapshot_tool(cx: &Context, etcd: &Etcd, members: &[&Node]) -> Result<Vec<String>> {
+async fn without_snapshot_tool(cx: &Context, etcd: &EtcdClient, members: &[&Node]) -> Result<Vec<String>> {
     let mut lacking = Vec::new();
     if !matches!(SnapshotTool::find(etcd).await?, Some(SnapshotTool::OfMember(_))) {
         for node in members {

@@ -16,10 +16,10 @@ use crate::components::configuration::CLUSTER;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, facts};
-use crate::kubeadm::options::{self, Options, Upgrade};
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::options::{self, Options, UpgradeCommand};
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
-use crate::kubeadm::upgrade::smooth;
+use crate::kubeadm::upgrade::graceful_shutdown;
 use crate::kubeadm::{installer, registry};
 use crate::preflight::check_machines::has_old_cgroups;
 use crate::verb::Result;
@@ -49,8 +49,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to")?;
     // The upgrade refuses the same options.
     let options = Options::of(cx).map_err(Failure::for_certain)?;
-    options.words(Upgrade::Apply, to.minor()).map_err(Failure::for_certain)?;
-    options.words(Upgrade::Node, to.minor()).map_err(Failure::for_certain)?;
+    options.words(UpgradeCommand::Apply, to.minor()).map_err(Failure::for_certain)?;
+    options.words(UpgradeCommand::Node, to.minor()).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
     let (kept, nodes, proxy, dns) = futures::try_join!(
         CLUSTER.read(&kube),
@@ -62,9 +62,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let upgraded = facts::control_planes(cx).filter(|node| node.apiserver.as_ref() != Some(&to)).last();
     let patches = match (upgraded, &options.patches) {
         (Some(node), Some(folder)) => {
-            Patches::read(&Host::named(cx, node), folder).await?.unwrap_or_default()
+            KubeadmPatches::read(&Host::named(cx, node), folder).await?.unwrap_or_default()
         }
-        _ => Patches::default(),
+        _ => KubeadmPatches::default(),
     };
     let addon = |name: &'static str, part, patch: (&'static str, u32), pods: Option<PodTemplateSpec>| {
         let target = if to.minor >= patch.1 { patch.0 } else { "" };
@@ -88,8 +88,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         against.extend(returns(cx, &kube, &to, addon).await?);
     }
     let mut findings = Findings { named: against, ..Findings::default() };
-    if upgraded.is_some() || options.smooth {
-        findings.notes.extend(smooth::note(cx, &options, &kept.value).await?);
+    if upgraded.is_some() || options.graceful_shutdown {
+        findings.notes.extend(graceful_shutdown::note(cx, &options, &kept.value).await?);
     }
     judge(&to, &options, &kept.value, addons, findings)
 }

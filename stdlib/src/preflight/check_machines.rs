@@ -16,13 +16,13 @@ use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::{cgroup_driver, configuration, step};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
-use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
+use crate::host::facts::{self, HostFacts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::runtimes::Runtime;
 use crate::host::{failure, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
-use crate::preflight::of_plan::boot::SELINUX_NOW;
-use crate::preflight::of_plan::start;
+use crate::preflight::of_plan::after_reboot::SELINUX_NOW;
+use crate::preflight::of_plan::kubelet_start;
 use crate::preflight::tools;
 use crate::release::{Dated, numbers};
 use crate::verb::Result;
@@ -137,7 +137,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for (kubelet, folders, certificate) in machines {
         disks(&kubelet, &folders, &mut findings);
         unreadable_thresholds(&kubelet, &mut findings);
-        start::kubelet(&kubelet, &mut findings);
+        kubelet_start::kubelet(&kubelet, &mut findings);
         cgroup_driver::check(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
         id_ranges(&kubelet.facts, to, &mut findings);
@@ -168,7 +168,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
 async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
     let mut queries = facts::queries(&[TIME]);
-    queries.extend(start::queries());
+    queries.extend(kubelet_start::queries());
     queries
         .extend(facts::queries(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
     queries.extend(configuration::queries(node));
@@ -278,7 +278,7 @@ fn amount(threshold: &Json, all: f64) -> Option<f64> {
 }
 
 /// Returns whether the output of [`SWAPS`] shows active swap.
-pub(super) fn has_swap(facts: &Facts) -> bool {
+pub(super) fn has_swap(facts: &HostFacts) -> bool {
     facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
 }
 
@@ -300,7 +300,7 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
 }
 
 /// Warns of the release from which a volume is mounted with one SELinux label.
-fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
+fn selinux(facts: &HostFacts, to: Minor, findings: &mut Findings) {
     let Some(Since { from }) = &TABLE.selinux else { return };
     let is_new = to >= *from && facts.node.kubelet.as_ref().is_none_or(|kubelet| kubelet.minor() < *from);
     if is_new && facts.of(SELINUX_NOW).trim() == "1" {
@@ -314,7 +314,7 @@ fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
 }
 
 /// Reports a range of the user `kubelet` with which the kubelet does not start. A line is `kubelet:FIRST:COUNT`.
-fn id_ranges(facts: &Facts, to: Minor, findings: &mut Findings) {
+fn id_ranges(facts: &HostFacts, to: Minor, findings: &mut Findings) {
     let end = |line: &str| {
         let (first, count) = line.trim().strip_prefix("kubelet:")?.split_once(':')?;
         Some(first.parse::<u64>().ok()?.saturating_add(count.parse().ok()?))
@@ -355,7 +355,7 @@ fn clock_error((ahead, doubt): (f64, f64), (median, median_doubt): (f64, f64)) -
 }
 
 /// Compares the clocks of all nodes and kup's own clock.
-fn clocks(all: &[Facts], findings: &mut Findings) {
+fn clocks(all: &[HostFacts], findings: &mut Findings) {
     let median = median_clock(all.iter().filter_map(|facts| facts.ahead));
     for facts in all {
         if let Some(off) = facts.ahead.and_then(|clock| clock_error(clock, median)) {
@@ -368,7 +368,7 @@ fn clocks(all: &[Facts], findings: &mut Findings) {
 
 /// Reports nodes with the same machine ID, which is the result of cloning. kubeadm requires unique
 /// IDs, and network plugins and journals confuse such nodes.
-fn duplicate_machine_ids(all: &[Facts], findings: &mut Findings) {
+fn duplicate_machine_ids(all: &[HostFacts], findings: &mut Findings) {
     let mut by_id: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for facts in all.iter().filter(|facts| !facts.node.machine_id.is_empty()) {
         by_id.entry(&facts.node.machine_id).or_default().push(&facts.node.name);

@@ -6,7 +6,7 @@ use runtime::action::Context;
 
 use crate::checks::{Findings, nameless};
 use crate::finding::NODE_NOT_READY;
-use crate::health::lost::Absence;
+use crate::health::lost_node::NodeAbsence;
 use crate::health::{self, heartbeat};
 use crate::host::Host;
 use crate::verb::{Result, count};
@@ -15,13 +15,13 @@ use crate::{api, args, leftovers};
 /// Implements `check nodes ready`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
-    let left_out = &cx.inventory.excluded;
+    let excluded = &cx.inventory.excluded;
     let all = api::live_nodes(&kube).await?;
     let mut names = Vec::new();
     let mut unfit = Vec::new();
     let mut cordoned = Vec::new();
     let mut to_repair = Vec::new();
-    for node in all.iter().filter(|node| !left_out.contains(&node.name)) {
+    for node in all.iter().filter(|node| !excluded.contains(&node.name)) {
         let was_down = cx.inventory.nodes.get(&node.name).is_some_and(|known| !known.ready);
         if was_down && args::has_node(cx, "repairs", &node.name) && cx.inventory.is_chosen(&node.name) {
             to_repair
@@ -59,14 +59,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         // The node may become Ready a moment later.
         return failed.map_err(|failure| Failure {
             class: Class::Transient,
-            culprit: first.culprit.clone(),
+            root_cause: first.root_cause.clone(),
             ..failure
         });
     }
 
     let mut ready = format!("{} Ready", count(names.len(), "node"));
-    if !left_out.is_empty() {
-        ready.push_str(&format!("; excluded: {}", left_out.join(", ")));
+    if !excluded.is_empty() {
+        ready.push_str(&format!("; excluded: {}", excluded.join(", ")));
     }
     if !cordoned.is_empty() {
         ready.push_str(&format!("; already cordoned: {}", cordoned.join(", ")));
@@ -81,9 +81,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 /// Returns the advice for a node whose kubelet no longer reports.
 fn advice(cx: &Context, node: &api::LiveNode) -> Option<String> {
     let name = &node.name;
-    let absence = Absence::of(node.ready.as_ref(), cx.ports.clock.wall())?;
+    let absence = NodeAbsence::of(node.ready.as_ref(), cx.ports.clock.wall())?;
 
-    let is_up = absence.with_login(&cx.inventory, name) == Absence::KubeletOnly;
+    let is_up = absence.with_login(&cx.inventory, name) == NodeAbsence::KubeletOnly;
     Some(match cx.inventory.nodes.get(name).filter(|_| is_up) {
         Some(known) => health::node::kubelet_hint(&Host::named(cx, known)),
         None => absence.advice(&cx.inventory, name),
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn ignores_left_out_nodes() {
+    async fn ignores_excluded_nodes() {
         let cluster = Cluster::new();
         cluster.node("w1", "v1.33.4", false);
         cluster.put("/api/v1/nodes/w2", json!({ "metadata": { "name": "w2" }, "spec": {}, "status": {} }));

@@ -8,8 +8,8 @@ use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use runtime::action::Context;
 
 use crate::checks::{Findings, MOST_NAMED};
+use crate::pod_owner::Workload;
 use crate::verb::{Result, count, first_of};
-use crate::workload::Workload;
 use crate::{api, args};
 
 /// Implements `check requests`.
@@ -21,7 +21,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         total += usize::from(evictable(&pod));
         if evictable(&pod) && !has_requests(&pod) {
             lacking += 1;
-            workloads.insert(Workload::of(&pod.metadata).application());
+            workloads.insert(Workload::of(&pod.metadata).name_in_plan());
         }
     })
     .await?;

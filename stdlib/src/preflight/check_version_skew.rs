@@ -412,8 +412,8 @@ mod tests {
         );
         let external = ["cp1 v1.33.4 v1.33.4 external"];
         assert_eq!(check(&external, "v1.34.4", false), "v1.33.4 to v1.34.4, a minor upgrade");
-        let left_out = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.4 v1.32.4"];
-        assert_eq!(check(&left_out, "v1.34.4", false), "no: v1.32.4 to v1.34.4 skips v1.33 on cp2");
+        let excluded = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.4 v1.32.4"];
+        assert_eq!(check(&excluded, "v1.34.4", false), "no: v1.32.4 to v1.34.4 skips v1.33 on cp2");
         let two = ["cp1 v1.33.4 v1.33.4", "cp2 v1.32.4 v1.32.4", "cp3 v1.32.13 v1.32.13"];
         assert_eq!(check(&two, "v1.34.4", false), "no: v1.32.4 to v1.34.4 skips v1.33 on cp2, cp3");
         let torn = ["cp1 v1.34.4 v1.34.4", "cp2 v1.32.4 v1.32.4"];

@@ -13,24 +13,24 @@ pub(crate) struct Table {
     #[serde(flatten)]
     pub(crate) dated: Dated,
     /// The API versions, sorted by the release that removed them.
-    pub(crate) api: Vec<Removed>,
+    pub(crate) api: Vec<RemovedVersion>,
 }
 
 /// Kinds that are no longer served in an API version.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Removed {
+pub(crate) struct RemovedVersion {
     /// The first minor release without them.
     pub(crate) removed: Minor,
     /// The API group and version: `policy/v1beta1`
     pub(crate) version: String,
-    pub(crate) kinds: Vec<Kind>,
+    pub(crate) kinds: Vec<RemovedKind>,
     /// The API version to use instead, if there is one.
     pub(crate) instead: Option<String>,
 }
 
 /// A kind of object.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Kind {
+pub(crate) struct RemovedKind {
     /// The plural name in API paths.
     pub(crate) resource: String,
     /// The name in the field `kind`.
@@ -41,12 +41,12 @@ pub(crate) struct Kind {
 pub(crate) static TABLE: DatedTable<Table> = table!("removed_apis.toml");
 
 /// Returns the table entry of a version and a kind if the target no longer serves them.
-pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static Removed> {
+pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static RemovedVersion> {
     let mut gone = TABLE.api.iter().filter(|api| api.removed <= to && api.version == version);
     gone.find(|api| api.kinds.iter().any(|known| known.kind == kind))
 }
 
-impl Removed {
+impl RemovedVersion {
     /// Returns the release that removed the API, and its replacement.
     pub(crate) fn advice(&self) -> String {
         match &self.instead {

@@ -19,7 +19,7 @@ const RELEASE_CYCLE: SignedDuration = SignedDuration::from_hours(122 * 24);
 
 /// A minor release.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Release {
+pub(crate) struct MinorRelease {
     /// The version, such as `v1.34`.
     pub(crate) minor: Minor,
     /// The pre-release that this row describes, as long as kup has no facts about a release of the minor version.
@@ -70,7 +70,7 @@ pub(crate) struct Table {
     pub(crate) known_until: Date,
     /// How many minor versions a kubelet may be older than the apiserver.
     kubelets_behind: u32,
-    release: Vec<Release>,
+    release: Vec<MinorRelease>,
 }
 
 /// Returns the last day on which the Kubernetes project supports a minor release.
@@ -117,7 +117,7 @@ impl Table {
 
     /// Returns the versions at which a cluster can stop during an upgrade.
     pub(crate) fn upgrade_releases(&self) -> ReleaseTable {
-        let stop = |release: &Release| {
+        let stop = |release: &MinorRelease| {
             let Minor { major, minor } = release.minor;
             Version { major, minor, patch: release.newest, pre: String::new(), vendor: String::new() }
         };
@@ -129,12 +129,12 @@ impl Table {
     }
 
     /// Returns the entry of a minor release.
-    pub(crate) fn of(&self, minor: Minor) -> Option<&Release> {
+    pub(crate) fn of(&self, minor: Minor) -> Option<&MinorRelease> {
         self.release.iter().find(|release| release.minor == minor)
     }
 }
 
-impl Release {
+impl MinorRelease {
     fn is_out(&self) -> bool {
         self.candidate.is_none() || self.released.is_some()
     }
@@ -200,7 +200,7 @@ impl Dated {
 /// Whether a fact in a table prevents an upgrade.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Weight {
+pub(crate) enum FactWeight {
     /// The fact prevents the upgrade.
     Refuse,
     /// The fact is only reported.

@@ -94,24 +94,24 @@ impl Patches {
         today: Date,
         among: &str,
     ) -> Result<Choice, String> {
-        let mut left_out = Vec::new();
+        let mut excluded = Vec::new();
         for version in patches.rev() {
             let released = self.released.get(version);
             let young = released.filter(|day| time_between(**day, today).is_none_or(|time| time < age));
             if let Some(why) = self.why_bad(version) {
-                left_out.push(format!("{version} {why}"));
+                excluded.push(format!("{version} {why}"));
             } else if let Some(day) = young {
                 let days = age.as_secs().div_ceil(DAY);
-                left_out.push(format!("{version} ({day}) is less than {days}d old"));
+                excluded.push(format!("{version} ({day}) is less than {days}d old"));
             } else {
                 let date = released.map(|day| format!(", released on {day}")).unwrap_or_default();
-                left_out.insert(0, format!("the latest usable {minor} patch{among}{date}"));
-                return Ok(Choice { version: version.clone(), reason: left_out.join("; "), warning: None });
+                excluded.insert(0, format!("the latest usable {minor} patch{among}{date}"));
+                return Ok(Choice { version: version.clone(), reason: excluded.join("; "), warning: None });
             }
         }
-        Err(match left_out.is_empty() {
+        Err(match excluded.is_empty() {
             true => format!("kup's patch table ({}) lists no {minor} release", self.known_until),
-            false => format!("{minor} has no usable patch: {}", left_out.join("; ")),
+            false => format!("{minor} has no usable patch: {}", excluded.join("; ")),
         })
     }
 
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_release_is_left_out() {
+    fn a_bad_release_is_excluded() {
         let mut patches = Patches { bad: vec!["v1.36.8".parse().unwrap()], ..Patches::known() };
         let choice = choose(&patches, "v1.36", "2026-12-20").unwrap();
         assert_eq!(choice.version.to_string(), "v1.36.7");

@@ -16,11 +16,11 @@ pub(crate) struct Table {
     #[serde(flatten)]
     pub(crate) dated: Dated,
     flag: Vec<Flag>,
-    gates: Vec<Removed>,
+    gates: Vec<RemovedSettings>,
     locked: Vec<Locked>,
-    plugin: Vec<Removed>,
-    pub(crate) version: Vec<Removed>,
-    pub(crate) scheduler_plugin: Vec<Removed>,
+    plugin: Vec<RemovedSettings>,
+    pub(crate) version: Vec<RemovedSettings>,
+    pub(crate) scheduler_plugin: Vec<RemovedSettings>,
     pub(crate) kms_v1: KmsV1,
 }
 
@@ -50,7 +50,7 @@ struct Flag {
 
 /// Feature gates, plugins, or versions of a configuration.
 #[derive(Deserialize)]
-pub(crate) struct Removed {
+pub(crate) struct RemovedSettings {
     /// `kubeadm` for its own feature gates. The components of Kubernetes share all others.
     component: Option<String>,
     names: Vec<String>,
@@ -113,7 +113,7 @@ pub(crate) fn of_flags(component: &str, flags: &Flags, kubeadms: bool, to: Minor
 
 /// Returns a sentence that begins with `start` for each of the used names that the target has removed.
 pub(crate) fn gone<'t>(
-    rows: impl IntoIterator<Item = &'t Removed>,
+    rows: impl IntoIterator<Item = &'t RemovedSettings>,
     used: &[&str],
     start: &str,
     to: Minor,

@@ -9,12 +9,12 @@ use crate::dated_table::{DatedTable, table};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
-    operator: Vec<Operator>,
+    operator: Vec<PdbOperator>,
 }
 
 /// An operator that manages disruption budgets.
 #[derive(Deserialize)]
-pub(crate) struct Operator {
+pub(crate) struct PdbOperator {
     /// The name for messages.
     pub(crate) name: String,
     /// The domains of its labels and of its API group.
@@ -34,7 +34,7 @@ pub(crate) struct Operator {
     scratch: bool,
 }
 
-impl Operator {
+impl PdbOperator {
     /// Returns whether the operator lifts its budgets during a drain. Some operators need a second instance for this.
     pub(crate) fn lifts(&self, is_alone: bool) -> bool {
         !is_alone || self.alone.is_empty()
@@ -78,7 +78,7 @@ pub(crate) fn owner_of(budget: &PodDisruptionBudget) -> Option<String> {
 pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml" in "../preflight");
 
 /// Returns the operator that manages a budget, judging by the budget's owner, labels and selector.
-pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static Operator> {
+pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static PdbOperator> {
     let owners = budget.metadata.owner_references.iter().flatten().map(|owner| owner.api_version.as_str());
     let selected = api::budget_selector(budget).and_then(|selector| selector.match_labels.as_ref());
     let labels: Vec<_> = budget.metadata.labels.iter().chain(selected).flatten().collect();

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::api::{self, LiveNode};
 use crate::args::node_of;
-use crate::scheduling::marks;
+use crate::scheduling::node_marks;
 use crate::verb::Result;
 
 /// The key of the taint with which `mark old workers` marks a node.
@@ -122,7 +122,7 @@ fn uncordon_patch(node: &LiveNode, keeps_regressions: bool) -> Option<Json> {
     if node.has_regressions && !keeps_regressions {
         patch["metadata"]["annotations"][LOST] = Json::Null;
     }
-    marks::remove(node, &mut patch);
+    node_marks::remove(node, &mut patch);
     if patch == json!({}) { None } else { Some(patch) }
 }
 

@@ -20,7 +20,7 @@ pub(crate) mod budgets;
 pub(crate) mod cordon;
 pub(crate) mod kured;
 pub(crate) mod label_selector;
-pub(crate) mod marks;
+pub(crate) mod node_marks;
 pub(crate) mod volumes;
 pub(crate) mod webhooks;
 

@@ -18,9 +18,9 @@ use serde::Deserialize;
 use crate::api;
 use crate::checks::Findings;
 use crate::finding::WEBHOOK;
+use crate::pod_owner::Workload;
 use crate::scheduling::selects;
 use crate::verb::{Result, first_of};
-use crate::workload::Workload;
 
 /// A validating or mutating webhook.
 #[derive(Clone, Default)]

@@ -1,5 +1,5 @@
 //! Tests the canaries before the other nodes begin. Kubernetes moves no pod back to an uncordoned node, so a soak tests
-//! applications only with `canary_pods`. [`engine::soak`] has the order of the parts.
+//! workloads only with `canary_pods`. [`engine::soak`] has the order of the parts.
 
 mod moves;
 
@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use engine::plan::{Plan, StepId};
-use engine::problem::Reason;
-use engine::soak::{Part, Phase, Report, Task};
+use engine::problem::WaitReason;
+use engine::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
 use runtime::action::Context;
-use runtime::applications::OnWait;
 use runtime::failed_read::{OrLog, retried};
-use runtime::node_tests::Moment;
+use runtime::node_tests::CheckpointMoment;
 use runtime::session::Session;
 use runtime::soak::Soaker;
 use runtime::step_warnings::warn_in_step;
+use runtime::workloads::OnWait;
 
-use crate::api::{self, Source};
-use crate::applications::Watch;
-use crate::applications::health::crashes;
+use crate::api::{self, ListSource};
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::node_test::repeat;
 use crate::verb::{Result, duration_value, first_of};
+use crate::workloads::Watch;
+use crate::workloads::health::crashes;
 
 /// The time between two looks for crashes, which send no request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,18 +43,24 @@ pub(crate) struct CanarySoaker;
 struct Soak<'a> {
     cx: &'a Context,
     plan: &'a Plan,
-    task: &'a Task,
+    task: &'a SoakTask,
     waiting: OnWait<'a>,
 }
 
 #[async_trait]
 impl Soaker for CanarySoaker {
-    async fn perform(&self, cx: &Context, plan: &Plan, task: &Task, waiting: OnWait<'_>) -> Result<Report> {
+    async fn perform(
+        &self,
+        cx: &Context,
+        plan: &Plan,
+        task: &SoakTask,
+        waiting: OnWait<'_>,
+    ) -> Result<SoakReport> {
         let soak = Soak { cx, plan, task, waiting };
         match &task.part {
-            Part::Choose(workloads) => retried(&cx.ports, || soak.choose(workloads)).await,
-            Part::Start => soak.begin().await,
-            Part::Watch { rest, tests } => soak.watch(Duration::from_millis(*rest), tests).await,
+            SoakPart::Choose(workloads) => retried(&cx.ports, || soak.choose(workloads)).await,
+            SoakPart::Start => soak.begin().await,
+            SoakPart::Watch { rest, tests } => soak.watch(Duration::from_millis(*rest), tests).await,
         }
     }
 
@@ -73,13 +79,13 @@ impl Soak<'_> {
         first_of(&self.task.nodes, MOST_NAMED)
     }
 
-    async fn begin(&self) -> Result<Report> {
+    async fn begin(&self) -> Result<SoakReport> {
         let mut parts = self.move_pods().await?;
         parts.extend(self.describe_pods().await.or_log().flatten());
         if !self.time().is_zero() {
             parts.push(format!("soaking for {}", duration_value(self.time())));
         }
-        Ok(self.task.report(Phase::Started, parts.join("; ")))
+        Ok(self.task.report(SoakPhase::Started, parts.join("; ")))
     }
 
     /// Says what runs on the canaries, unless they are not cluster nodes.
@@ -95,11 +101,11 @@ impl Soak<'_> {
         let kube = api::client(&self.cx.ports)?;
         let mut workloads = BTreeSet::new();
         for node in nodes {
-            for pod in pods_on(&kube, node, Source::Cache).await?.iter() {
+            for pod in pods_on(&kube, node, ListSource::Cache).await?.iter() {
                 let stays =
                     pod.is_static || pod.owner.as_ref().is_some_and(|owner| owner.kind == "DaemonSet");
                 if !stays && !pod.is_finished && pod.end.is_none() {
-                    workloads.insert(pod.contents.application.clone());
+                    workloads.insert(pod.contents.workload.clone());
                 }
             }
         }
@@ -114,12 +120,12 @@ impl Soak<'_> {
     }
 
     /// Waits for the moved pods and for the `rest` of the soak time, and fails at the first regression.
-    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<Report> {
+    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<SoakReport> {
         // A slow start must not use up the soak.
         self.await_moved_pods().await?;
         let end = self.cx.ports.clock.now() + rest;
         if self.time().is_zero() {
-            return Ok(self.task.report(Phase::Passed, String::new()));
+            return Ok(self.task.report(SoakPhase::Passed, String::new()));
         }
         self.watch_until(end).await?;
 
@@ -141,7 +147,7 @@ impl Soak<'_> {
         if !tested.is_empty() {
             text += &format!("; {} passed the node test again", first_of(&tested, MOST_NAMED));
         }
-        Ok(self.task.report(Phase::Passed, text))
+        Ok(self.task.report(SoakPhase::Passed, text))
     }
 
     async fn watch_until(&self, end: Duration) -> Result<()> {
@@ -161,7 +167,7 @@ impl Soak<'_> {
                 }
                 next_checkpoint = clock.now() + interval;
             }
-            (self.waiting)(Reason::default());
+            (self.waiting)(WaitReason::default());
             clock.sleep(POLL_INTERVAL.min(end.saturating_sub(clock.now()))).await;
         }
         Ok(())
@@ -174,6 +180,6 @@ impl Soak<'_> {
 
     async fn checkpoint(&self) -> Result<()> {
         let Some(tests) = &self.cx.node_tests else { return Ok(()) };
-        tests.checkpoint(self.cx, self.task.step, Moment::Soak, self.waiting).await
+        tests.checkpoint(self.cx, self.task.step, CheckpointMoment::Soak, self.waiting).await
     }
 }

@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::plan::Step;
-use engine::soak::{ChosenPod, Phase, Report};
+use engine::soak::{ChosenPod, SoakPhase, SoakReport};
 use runtime::failed_read::retried;
 
 use super::{MOST_NAMED, Soak};
-use crate::api::{self, Source};
-use crate::applications::health::crashes;
-use crate::applications::{PodState, Watch, canary, title};
+use crate::api::{self, ListSource};
 use crate::args::DrainArgs;
-use crate::node::drain::eviction::{self, EvictionResult, Target};
-use crate::node::drain::losses::Losses;
+use crate::node::drain::data_loss::Losses;
+use crate::node::drain::eviction::{self, EvictionResult, EvictionTarget};
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::verb::{Result, count, first_of, next_poll};
+use crate::workloads::health::crashes;
+use crate::workloads::{PodState, Watch, canary, title};
 
 /// How long the scheduler may need to see the taints.
 const TAINT_DELAY: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ fn namespace_of(workload: &str) -> &str {
 
 impl Soak<'_> {
     /// Chooses the newest pod of each workload that can spare one. It usually replaced the pod of the canary.
-    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<Report> {
+    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<SoakReport> {
         let mut pods = Vec::new();
         let mut outcomes = Outcomes::default();
         if let Some(watch) = Watch::of(self.cx) {
@@ -79,7 +79,7 @@ impl Soak<'_> {
             number => format!("moving {} back to {}", count(number, "pod"), self.canaries()),
         }];
         parts.extend(outcomes.texts());
-        Ok(Report { pods, ..self.task.report(Phase::Moving, parts.join("; ")) })
+        Ok(SoakReport { pods, ..self.task.report(SoakPhase::Moving, parts.join("; ")) })
     }
 
     async fn has_open_canary(&self) -> Result<bool> {
@@ -103,7 +103,7 @@ impl Soak<'_> {
         name: &str,
         node: &str,
     ) -> Result<Result<String, &'static str>> {
-        let pods = pods_on(&api::client(&self.cx.ports)?, node, Source::Cache).await?;
+        let pods = pods_on(&api::client(&self.cx.ports)?, node, ListSource::Cache).await?;
         let pod =
             pods.iter().find(|pod| pod.target.namespace == namespace_of(workload) && pod.target.name == name);
         let Some(pod) = pod else { return Ok(Err("its pods are changing")) };
@@ -160,7 +160,7 @@ impl Soak<'_> {
 
         let kube = api::client(&self.cx.ports)?;
         let namespace = namespace_of(&pod.workload).to_string();
-        let target = Target { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
+        let target = EvictionTarget { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
         let grace = self.drain_for(&pod.node).and_then(|drain| DrainArgs::of_planned(drain).grace_seconds());
         watch.evict(&pod.uid);
         let why = match eviction::evict(&kube, &target, grace, None).await {

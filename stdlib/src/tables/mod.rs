@@ -10,24 +10,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use jiff::civil::Date;
-use runtime::hinted::Hinted;
+use runtime::hinted_error::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
 use crate::dated_table::{AnyTable, lock};
-use crate::{api, applications, components, etcd, host, kubeadm, preflight, release, scheduling};
+use crate::{api, components, etcd, host, kubeadm, preflight, release, scheduling, workloads};
 
 /// All tables. A test fails if one is missing.
 static ALL: &[&dyn AnyTable] = &[
     &api::errors::TABLE,
-    &applications::gates::TABLE,
+    &workloads::gates::TABLE,
     &etcd::releases::TABLE,
     &host::failure::TABLE,
     &host::runtimes::TABLE,
     &kubeadm::emulation::TABLE,
     &kubeadm::expected_pod::TABLE,
     &components::installers::TABLE,
-    &kubeadm::losses::TABLE,
+    &kubeadm::overwrite_edits::TABLE,
     &kubeadm::options::TABLE,
     &components::settings::TABLE,
     &scheduling::budget_operators::TABLE,

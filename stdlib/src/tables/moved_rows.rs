@@ -84,7 +84,7 @@ fn take_rows(table: &mut Table, key: &str) -> Vec<Table> {
 mod tests {
     use super::*;
     use crate::dated_table::AnyTable;
-    use crate::host::runtimes::{self, Weight};
+    use crate::host::runtimes::{self, AgeSeverity};
 
     fn with(name: &str, rows: &str) -> runtimes::Table {
         toml::from_str(&add(runtimes::TABLE.built_in().1, name, rows).unwrap()).unwrap()
@@ -95,7 +95,7 @@ mod tests {
         let row = "[[runtime]]\nname = 'containerd'\nfrom = 'v1.30'\nwhat = 'ours'\nweight = ";
 
         let last = with(MACHINES, &format!("{row}'refuse'")).need.pop().unwrap();
-        assert_eq!((&*last.runtime, last.weight, &*last.what), ("containerd", Weight::Refuse, "ours"));
+        assert_eq!((&*last.runtime, last.weight, &*last.what), ("containerd", AgeSeverity::Refuse, "ours"));
         assert_eq!(with(MACHINES, &format!("{row}'note'")).need[0].what, "ours");
     }
 

@@ -17,7 +17,7 @@ const ETCDCTL: &str = "crictl exec abc1 etcdctl --endpoints=https://127.0.0.1:23
 /// The state of a control plane node of kubeadm. The API server of a broken member still answers, so that a test sees only one
 /// problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ServerState {
     Healthy,
     StoppedMember,
     FailingMember,
@@ -31,32 +31,32 @@ pub(crate) enum State {
 
 /// Returns healthy control plane nodes.
 pub(crate) fn healthy(names: &[&str]) -> Fixture {
-    with(&Vec::from_iter(names.iter().map(|name| (*name, State::Healthy))))
+    with(&Vec::from_iter(names.iter().map(|name| (*name, ServerState::Healthy))))
 }
 
 /// Returns control plane nodes in these states. Each of them has a member of etcd.
-pub(crate) fn with(nodes: &[(&str, State)]) -> Fixture {
-    let error = |state: State| match state {
-        State::Healthy | State::FailingApiServer | State::NoSudo => "",
-        State::Alarm => "Active Alarm(s): NOSPACE ",
-        State::StoppedMember | State::FailingMember | State::NoQuorum | State::Unreachable => {
-            "context deadline exceeded"
-        }
+pub(crate) fn with(nodes: &[(&str, ServerState)]) -> Fixture {
+    let error = |state: ServerState| match state {
+        ServerState::Healthy | ServerState::FailingApiServer | ServerState::NoSudo => "",
+        ServerState::Alarm => "Active Alarm(s): NOSPACE ",
+        ServerState::StoppedMember
+        | ServerState::FailingMember
+        | ServerState::NoQuorum
+        | ServerState::Unreachable => "context deadline exceeded",
     };
-    let health = |(name, state): &(&str, State)| json!({ "endpoint": format!("https://{name}:2379"), "health": error(*state).is_empty(), "error": error(*state) });
-    let member =
-        |(name, _): &(&str, State)| json!({ "name": name, "clientURLs": [format!("https://{name}:2379")] });
+    let health = |(name, state): &(&str, ServerState)| json!({ "endpoint": format!("https://{name}:2379"), "health": error(*state).is_empty(), "error": error(*state) });
+    let member = |(name, _): &(&str, ServerState)| json!({ "name": name, "clientURLs": [format!("https://{name}:2379")] });
     let members = json!({ "members": Vec::from_iter(nodes.iter().map(member)) }).to_string();
     let all = json!(Vec::from_iter(nodes.iter().map(health))).to_string();
     let mut fixture = Fixture::unreachable();
-    for node @ (name, state) in nodes.iter().filter(|(_, state)| *state != State::Unreachable) {
+    for node @ (name, state) in nodes.iter().filter(|(_, state)| *state != ServerState::Unreachable) {
         fixture = match state {
-            State::NoSudo => fixture.on(name).ends(FIND, 1, "", "sudo: a password is required\n"),
-            State::StoppedMember => fixture.on(name).says(FIND, ""),
+            ServerState::NoSudo => fixture.on(name).ends(FIND, 1, "", "sudo: a password is required\n"),
+            ServerState::StoppedMember => fixture.on(name).says(FIND, ""),
             _ => fixture.on(name).says(FIND, "abc1\n"),
         };
         let code = i32::from(!error(*state).is_empty());
-        let fails = matches!(state, State::FailingApiServer | State::NoQuorum);
+        let fails = matches!(state, ServerState::FailingApiServer | ServerState::NoQuorum);
         fixture = fixture
             .ends(&format!("{ETCDCTL} endpoint health -w json"), code, &json!([health(node)]).to_string(), "")
             .says(&format!("{ETCDCTL} member list -w json"), &members)

@@ -12,12 +12,12 @@ use kube::api::{Api, ListParams};
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
-use crate::applications::Watch;
-use crate::applications::health::crashes;
 use crate::checks::{Findings, nameless};
 use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
 use crate::verb::{Result, first_of, timestamp};
+use crate::workloads::Watch;
+use crate::workloads::health::crashes;
 use crate::{api, args};
 
 /// The reasons that each upgrade causes, while kubelets restart and pods move. Other checks report what remains of them.

@@ -1,13 +1,13 @@
 //! `check gpus`: checks that every node with GPUs offers all of them, and that the GPU vendor's pods are healthy.
 //! If the device plugin or the driver did not come back, the node is Ready but accepts no GPU workloads.
 
-use engine::problem::{Class, Culprit, Failure, Note, Reason};
+use engine::problem::{Class, Failure, Note, RootCause, WaitReason};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
 use crate::api;
 use crate::checks::Findings;
-use crate::health::is_left_out;
+use crate::health::is_excluded;
 use crate::health::pod::not_ready_anywhere;
 use crate::inventory::{self, devices};
 use crate::node::wait_gpus::{driver, is_vendors};
@@ -23,10 +23,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let through_dra = devices::gpus_by_node(&kube, &cx.inventory).await?;
     let mut findings = Findings::default();
     let mut offered = 0;
-    let mut culprit = None;
+    let mut root_cause = None;
     for node in &nodes {
         let name = api::name(&node.metadata);
-        if cx.inventory.excluded.iter().any(|left_out| left_out == name) {
+        if cx.inventory.excluded.iter().any(|excluded| excluded == name) {
             continue;
         }
         let now = node.status.as_ref().map_or(0, inventory::gpus) + through_dra.get(name).unwrap_or(&0);
@@ -43,7 +43,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs but advertises none")),
         };
         if problem.is_some() {
-            culprit.get_or_insert_with(|| Box::new(Culprit::node(name)));
+            root_cause.get_or_insert_with(|| Box::new(RootCause::node(name)));
         }
         findings.against.extend(problem);
     }
@@ -51,15 +51,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         return Ok("no node has a GPU".into());
     }
     let pods = api::all::<Pod>("list the pods", &kube).await?;
-    let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_left_out(cx, pod));
-    let sick: Vec<Reason> = sick.filter_map(not_ready_anywhere).collect();
-    findings.against.extend(sick.iter().map(Reason::to_string));
+    let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_excluded(cx, pod));
+    let sick: Vec<WaitReason> = sick.filter_map(not_ready_anywhere).collect();
+    findings.against.extend(sick.iter().map(WaitReason::to_string));
     // The message ends with the causes of the last pod.
     let causes = Some(sick.last().map(|why| why.causes().into()).unwrap_or_default());
     let hint = "check the device plugin or GPU operator, and `nvidia-smi` on that node";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes advertise {}", count(offered, "GPU")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, causes, culprit, ..failure })
+    concluded.map_err(|failure| Failure { class: Class::Transient, causes, root_cause, ..failure })
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! `check versions`: checks that every kubelet, every control plane component and kube-proxy run the version.
 
 use dsl::value::Version;
-use engine::problem::{Culprit, Failure, Note};
+use engine::problem::{Failure, Note, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
 use crate::api::{self, LiveNode};
-use crate::applications::Watch;
 use crate::args::{self, KubeadmUpgradeArgs, VerbArgs};
 use crate::kubeadm::installer;
 use crate::verb::{Result, count};
+use crate::workloads::Watch;
 
 /// The components whose image tag is the version of Kubernetes.
 const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -20,12 +20,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let (nodes, pods, proxy) =
         futures::try_join!(api::live_nodes(&kube), api::static_pods(&kube), api::proxy_image(&kube))?;
-    let mut left_out = cx.inventory.excluded.clone();
+    let mut excluded = cx.inventory.excluded.clone();
     if args::is(cx, "windows", "exclude") {
         let windows = cx.inventory.nodes.values().filter(|node| node.windows);
-        left_out.extend(windows.map(|node| node.name.clone()));
+        excluded.extend(windows.map(|node| node.name.clone()));
     }
-    let is_included = |node: &&LiveNode| !left_out.contains(&node.name) && cx.inventory.is_chosen(&node.name);
+    let is_included = |node: &&LiveNode| !excluded.contains(&node.name) && cx.inventory.is_chosen(&node.name);
     let mut nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
     // An autoscaler can add a node before its template has the new version. The nodes that the run adds itself must have it.
     let adds_nodes = Watch::of(cx).is_none_or(Watch::replaces_nodes);
@@ -52,18 +52,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let is_worker =
             |name: &String| cx.inventory.nodes.get(name).is_some_and(|known| !known.control_plane);
         let has_good_worker = nodes.iter().any(|node| is_worker(&node.name) && kubelet(node).is_none());
-        let culprit = match nodes.iter().find(|node| kubelet(node).is_some()) {
-            Some(node) if has_good_worker => Culprit::node(&node.name),
-            Some(_) | None => Culprit::cluster(),
+        let root_cause = match nodes.iter().find(|node| kubelet(node).is_some()) {
+            Some(node) if has_good_worker => RootCause::node(&node.name),
+            Some(_) | None => RootCause::cluster(),
         };
         return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
-            .blaming(culprit.lasting())
+            .blaming(root_cause.lasting())
             .with_hint("`kup plan` shows what is left to do"));
     }
     let nodes = count(nodes.len(), "node");
     let mut text = format!("{nodes} and the control plane run {target}");
-    if !left_out.is_empty() {
-        text += &format!("; excluded: {}", left_out.join(", "));
+    if !excluded.is_empty() {
+        text += &format!("; excluded: {}", excluded.join(", "));
     }
     let skipped = old_proxy
         .map(|proxy| format!("{proxy} was not upgraded because of `skip_phases`; upgrade it yourself"));

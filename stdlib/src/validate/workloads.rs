@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! note, save:  list the workloads -> the journal, and CLUSTER-RUN-workloads.json for other runs
-//! wait:        list them again    -> the watch of the applications judges them
+//! wait:        list them again    -> the watch of the workloads judges them
 //! check:       list them again    -> the same judge compares them with the file, once
 //! ```
 
@@ -14,27 +14,22 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::applications::{Baseline, Count};
 use engine::inventory::Inventory;
 use engine::plan;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Class, Failure, WaitReason};
+use engine::workloads::{Count, WorkloadBaseline};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
 
-use crate::applications::health::listed::{self, Workloads};
-use crate::applications::health::{self, Health, crashes};
-use crate::applications::recovery::all_workloads::judge_all;
-use crate::applications::wait::Verdict;
-use crate::applications::{Watch, title};
 use crate::checks::{Findings, MOST_NAMED};
 use crate::components::installers::is_kubeadm;
 use crate::etcd::snapshot::unprivileged;
-use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready_anywhere;
+use crate::health::unready_pod::find_unready;
 use crate::host::Host;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::node_test::cluster::workloads_before;
@@ -43,6 +38,11 @@ use crate::verb::{
     Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending, record, steady,
     timestamp,
 };
+use crate::workloads::health::controller_status::{self, Workloads};
+use crate::workloads::health::{self, WorkloadHealth, crashes};
+use crate::workloads::recovery::all_workloads::judge_all;
+use crate::workloads::wait::WaitOutcome;
+use crate::workloads::{Watch, title};
 use crate::{api, args};
 
 /// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
@@ -121,9 +121,9 @@ impl Saved {
         ])
     }
 
-    fn baseline(&self, folder: String) -> Baseline {
+    fn baseline(&self, folder: String) -> WorkloadBaseline {
         let workloads = self.workloads.iter().map(|row| (row.key(), row.count())).collect();
-        Baseline { folder, at: self.at.clone(), workloads }
+        WorkloadBaseline { folder, at: self.at.clone(), workloads }
     }
 }
 
@@ -238,11 +238,11 @@ impl Action for WaitWorkloads {
         let mut before = noted.unwrap_or_else(|| complete(cx, &now));
         before.workloads.extend(of_run);
         let (worse, warnings) = match judge(cx, &before, &now).await? {
-            Verdict::Waits(reason) => (Some(reason), Vec::new()),
-            Verdict::Passes(warnings) if is_last_check(passes) => {
+            WaitOutcome::Waits(reason) => (Some(reason), Vec::new()),
+            WaitOutcome::Passes(warnings) if is_last_check(passes) => {
                 (stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await, warnings)
             }
-            Verdict::Passes(warnings) => (None, warnings),
+            WaitOutcome::Passes(warnings) => (None, warnings),
         };
 
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
@@ -262,7 +262,7 @@ impl Action for WaitWorkloads {
 }
 
 /// Returns the baseline of `record workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
-async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
+async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
     let folder = folder_as_written(cx, "noted");
     if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
         return Ok(Some(baseline));
@@ -275,27 +275,27 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
 }
 
 /// Returns a baseline in which each workload has all its pods.
-fn complete(cx: &Context, now: &Workloads) -> Baseline {
+fn complete(cx: &Context, now: &Workloads) -> WorkloadBaseline {
     let mut workloads = BTreeMap::new();
     for (name, row) in now {
         workloads.insert(name.clone(), Count { ready: row.count.wanted, ..row.count });
     }
-    Baseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
+    WorkloadBaseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
 }
 
 /// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
-async fn judge(cx: &Context, before: &Baseline, now: &Workloads) -> Result<Verdict> {
+async fn judge(cx: &Context, before: &WorkloadBaseline, now: &Workloads) -> Result<WaitOutcome> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
         return judge_all(watch, cx, before, now, &remark).await;
     }
 
     let (found, first) = compare(cx, before, now);
-    let Some(first) = first else { return Ok(Verdict::Passes(Vec::new())) };
+    let Some(first) = first else { return Ok(WaitOutcome::Passes(Vec::new())) };
     let (namespace, _) = first.split_once('/').unwrap_or_default();
     let pod = find_unready(cx, namespace, &now[first].selector, not_ready_anywhere).await.unwrap_or_default();
-    let reason = Reason::from(join_first(&found.against)).because(pod);
-    Ok(Verdict::Waits(ending_with(&reason, &remark)))
+    let reason = WaitReason::from(join_first(&found.against)).because(pod);
+    Ok(WaitOutcome::Waits(ending_with(&reason, &remark)))
 }
 
 /// Implements `check workloads`.
@@ -341,7 +341,7 @@ fn cordoned(inventory: &Inventory) -> String {
     format!("; cordoned before the run: {}", plan::names(&nodes))
 }
 
-fn summary(before: &Baseline, notes: Vec<String>) -> String {
+fn summary(before: &WorkloadBaseline, notes: Vec<String>) -> String {
     let text = format!("{} as healthy as before", count(before.workloads.len(), "workload"));
     if notes.is_empty() { text } else { format!("{text}; note: {}", join_first(&notes)) }
 }
@@ -398,8 +398,12 @@ fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static
     kinds
 }
 
-async fn list_kind<K: api::Kind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Workloads> {
-    let all = listed::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
+async fn list_kind<K: api::ResourceKind>(
+    kube: &kube::Client,
+    kind: &str,
+    optional: &[&str],
+) -> Result<Workloads> {
+    let all = controller_status::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
     if all.is_none() {
         warn_in_step(format!(
             "kup is not allowed to list the {kind}s, so it does not wait for them; reapply the output of `kup rbac`"
@@ -418,7 +422,7 @@ async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Workloads> {
 }
 
 /// Returns findings for the workloads that are worse than before, and the name of the first one.
-fn compare<'w>(cx: &Context, before: &Baseline, now: &'w Workloads) -> (Findings, Option<&'w str>) {
+fn compare<'w>(cx: &Context, before: &WorkloadBaseline, now: &'w Workloads) -> (Findings, Option<&'w str>) {
     let mut findings = Findings::default();
     let mut first = None;
     let mut gone = before.workloads.clone();
@@ -439,10 +443,12 @@ fn compare<'w>(cx: &Context, before: &Baseline, now: &'w Workloads) -> (Findings
             continue;
         }
         match health::judge(&evidence) {
-            Health::Healthy if is_complete => {}
-            Health::Healthy | Health::Degraded => findings.note(text),
-            Health::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
-            Health::Suspect | Health::Crashing => findings.note(format!("{text} (crashed recently)")),
+            WorkloadHealth::Healthy if is_complete => {}
+            WorkloadHealth::Healthy | WorkloadHealth::Degraded => findings.note(text),
+            WorkloadHealth::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
+            WorkloadHealth::Suspect | WorkloadHealth::Crashing => {
+                findings.note(format!("{text} (crashed recently)"))
+            }
         }
     }
     gone.keys().for_each(|name| findings.note(format!("{} was deleted", title(name))));

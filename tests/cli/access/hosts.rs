@@ -130,7 +130,7 @@ stage s {
 "#;
 
 #[test]
-fn an_unreachable_host_can_be_left_out() {
+fn an_unreachable_host_can_be_excluded() {
     let kup = with_playbook(Kup::new(), "touch.kup", TOUCH);
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let hosts = fs::read_to_string(kup.path("hosts.toml")).unwrap();

@@ -153,8 +153,8 @@ fn proposals_keep_the_command_and_the_destination() {
 
     let request = kup.run(&format!("{typed} --markdown")).exits(0).stdout;
     assert!(request.contains("    kup upgrade v1.34.13 --failures 1 "), "{request}");
-    let way_back = request.lines().find(|line| line.contains("kup run std/rollback-worker")).unwrap();
-    assert!(way_back.contains(" --ssh ops@InternalIP"), "{way_back}");
+    let downgrade = request.lines().find(|line| line.contains("kup run std/rollback-worker")).unwrap();
+    assert!(downgrade.contains(" --ssh ops@InternalIP"), "{downgrade}");
 
     kup.run(&format!("{typed} --without w2 --yes")).exits(0);
     let status = kup.run("status --json").json().remove(0);

@@ -52,7 +52,7 @@ fn reword_journal(kup: &Kup) -> usize {
     hints
 }
 
-/// Returns the commands and the culprits of the last run.
+/// Returns the commands and the root causes of the last run.
 fn decisions(kup: &Kup) -> (Json, Json) {
     let status = kup.run("status --json").exits(0).json().remove(0);
     (status["next"].clone(), status["culprits"].clone())

@@ -237,7 +237,7 @@ fn the_cluster_can_go_back_from_a_paused_run() {
 }
 
 #[test]
-fn each_hop_has_its_own_way_back() {
+fn each_hop_has_its_own_rollback_options() {
     let page = request(&Kup::new(), "upgrade v1.37.3 --sim 1+2@v1.35.12");
     has(
         &page,

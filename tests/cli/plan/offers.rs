@@ -12,10 +12,10 @@ const DELETE: &str = "Delete the data in these emptyDirs?";
 
 const CONFIRM: &str = "[d]etails or [y/N]";
 
-/// Returns a cluster whose applications have an emptyDir. The first one also has a budget that never releases its only pod.
-fn kup(kind: &str, applications: usize) -> Kup {
+/// Returns a cluster whose workloads have an emptyDir. The first one also has a budget that never releases its only pod.
+fn kup(kind: &str, workloads: usize) -> Kup {
     let mut shape = CLUSTER.to_string();
-    for number in 1..=applications {
+    for number in 1..=workloads {
         shape += &format!("[[workload]]\nname = \"app{number:02}\"\nkind = \"{kind}\"\nemptydir = true\n");
     }
     shape += "[[budget]]\nname = \"app01\"\nmin_available = 1\n";
@@ -24,7 +24,7 @@ fn kup(kind: &str, applications: usize) -> Kup {
 
 #[test]
 fn a_yes_covers_what_was_listed_and_shows_the_option_for_the_next_time() {
-    // `surge` is only offered if it doubles no other application.
+    // `surge` is only offered if it doubles no other workload.
     let kup = kup("Deployment", 2);
     let shape = std::fs::read_to_string(kup.path("c.toml")).unwrap();
     let kup = kup.with("c.toml", shape.replace("\"app02\"\n", "\"app02\"\nreplicas = 2\n"));

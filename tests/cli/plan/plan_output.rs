@@ -161,7 +161,7 @@ fn the_status_of_a_run_is_also_there_for_programs() {
 }
 
 #[test]
-fn a_plan_and_a_run_say_when_and_where_a_way_back_ends() {
+fn a_plan_and_a_run_say_when_and_where_the_point_of_no_return_is() {
     let kup = Kup::new();
     let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2";
     let planned = kup.run(&format!("plan {upgrade} --set way_back=7d")).exits(0);
@@ -175,7 +175,7 @@ fn a_plan_and_a_run_say_when_and_where_a_way_back_ends() {
 }
 
 #[test]
-fn a_way_back_ends_at_the_first_of_the_steps_whose_order_only_the_run_decides() {
+fn the_point_of_no_return_is_the_first_of_the_steps_whose_order_only_the_run_decides() {
     let lanes = |order: &str, body: &str| {
         format!(
             "use std/etcd\n\nplaybook \"Repair etcd\"\n\nstage repair {{\n  each node in etcd{order} {{\n    \

@@ -1,18 +1,18 @@
-//! The plan at a terminal: a summary that does not grow with the number of nodes or applications.
+//! The plan at a terminal: a summary that does not grow with the number of nodes or workloads.
 
 use crate::support::Kup;
 use crate::support::terminal::Terminal;
 
 const QUESTION: &str = "[y/N]";
 
-/// Returns a shape with some applications. Each third one has one replica, and each has an emptyDir.
-fn shape(control_plane: usize, workers: usize, applications: usize) -> String {
+/// Returns a shape with some workloads. Each third one has one replica, and each has an emptyDir.
+fn shape(control_plane: usize, workers: usize, workloads: usize) -> String {
     let mut text =
         format!("version = \"v1.36.8\"\ncontrol_plane = {control_plane}\netcd_patch = \"3.6.11\"\n");
     if workers > 0 {
         text += &format!("[[pool]]\nname = \"w\"\ncount = {workers}\n");
     }
-    for number in 0..applications {
+    for number in 0..workloads {
         let replicas = if number % 3 == 0 { 1 } else { 2 };
         text += &format!("[[workload]]\nname = \"service-{number}\"\nnamespace = \"production\"\n");
         text += &format!("replicas = {replicas}\nemptydir = true\n");

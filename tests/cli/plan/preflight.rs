@@ -51,7 +51,7 @@ fn blocked_drains_and_cordoned_nodes_are_warnings_of_the_preflight() {
 }
 
 #[test]
-fn a_batch_that_stops_an_application_blocks_the_preflight() {
+fn a_batch_that_stops_a_workload_blocks_the_preflight() {
     let db = "[[workload]]\nname = \"db\"\nkind = \"StatefulSet\"\nreplicas = 4\none_per_node = true\npools = [\"w\"]\n";
     let kup = Kup::new().with("c.toml", format!("{CLUSTER}{db}"));
     let options = "--sim c.toml --set target=v1.34.4 --set health=warn --set batch=";

@@ -55,7 +55,7 @@ fn the_emptydirs_of_all_nodes_are_one_refusal_without_options_of_kubectl() {
 }
 
 #[test]
-fn one_decision_accepts_the_emptydirs_of_all_or_of_named_applications() {
+fn one_decision_accepts_the_emptydirs_of_all_or_of_named_workloads() {
     let kup = cluster(&tools()[..3], "");
     let two = "--accept data-loss@default/tool1,default/tool2 --why caches";
     kup.run(&format!("run {JOB} {two} --yes")).exits(4).says("the emptyDir data of default/tool3");
@@ -87,7 +87,7 @@ fn a_wrong_selector_for_jobs_blocks_the_plan() {
 }
 
 #[test]
-fn the_forecast_of_500_applications_is_short_and_notices_one_that_suffers_more() {
+fn the_forecast_of_500_workloads_is_short_and_notices_one_that_suffers_more() {
     let apps = |count: usize, others: &[&str]| {
         let mut all: Vec<String> = (0..count).map(|n| format!("name = \"app{n}\"")).collect();
         all.extend(others.iter().map(|keys| keys.to_string()));

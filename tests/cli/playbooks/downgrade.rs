@@ -51,7 +51,7 @@ fn a_worker_whose_kubelet_does_not_run_stays_cordoned() {
 }
 
 #[test]
-fn a_run_names_the_holds_of_a_worker_that_is_left_out_during_its_installation() {
+fn a_run_names_the_holds_of_a_worker_that_is_excluded_during_its_installation() {
     let kup = kup();
     let ran = kup.run("run std/rollback-worker --sim one.toml --fault F60@w2 --yes --set to=v1.33.4");
     ran.exits(3).says("waiting for the installation");
@@ -124,7 +124,7 @@ fn a_control_plane_goes_back_by_one_minor_version_after_its_kubelets() {
 }
 
 #[test]
-fn the_api_servers_wait_for_a_running_worker_that_was_left_out() {
+fn the_api_servers_wait_for_a_running_worker_that_was_excluded() {
     let kup = kup();
     kup.run(&format!("{BACK} --sim one.toml --fault F51@w1")).exits(3);
     let run = run_id(&kup);

@@ -60,7 +60,7 @@ fn a_file_without_a_kind_cannot_be_accepted() {
 }
 
 #[test]
-fn a_list_that_leaves_out_entries_needs_a_decision() {
+fn a_list_that_excludes_entries_needs_a_decision() {
     let one =
         "kind: ClusterConfiguration\napiServer: { extraArgs: [{ name: profiling, value: \"false\" }] }\n";
     let kup = kup().with("one.yaml", one);
@@ -196,7 +196,7 @@ fn all_changes_can_be_rolled_back() {
 }
 
 #[test]
-fn a_worker_that_was_left_out_does_not_stop_the_rollback_of_the_control_plane() {
+fn a_worker_that_was_excluded_does_not_stop_the_rollback_of_the_control_plane() {
     let kup = kup();
     kup.run(&format!("{RUN} --sim 3+3@v1.33.4 --fault F56@w2")).exits(3);
     kup.run("resume --yes --without w2").exits(0);

@@ -79,7 +79,7 @@ fn a_blocked_eviction_pauses_the_upgrade_of_a_node_group_unless_force_is_allowed
 }
 
 #[test]
-fn a_failed_node_group_can_be_left_out_but_not_one_of_its_nodes() {
+fn a_failed_node_group_can_be_excluded_but_not_one_of_its_nodes() {
     let kup = Kup::new();
     let line = "run std/eks --sim 0+3@v1.33.4-eks --fault F48@w2 --yes --set cluster=sim --set target=v1.34";
     let ran = kup.run(line).exits(3).prints("a new run with `leave=[GROUP]` excludes the group");
@@ -158,7 +158,7 @@ fn a_node_that_starts_no_pod_stops_the_run_before_the_next_group() {
 }
 
 #[test]
-fn an_application_that_does_not_recover_stops_the_run_before_the_next_group_and_at_the_end() {
+fn a_workload_that_does_not_recover_stops_the_run_before_the_next_group_and_at_the_end() {
     for (provider, given, verb) in PROVIDERS {
         for (node, groups) in [("a1", 1), ("b1", 2)] {
             let options = format!("--fault F70@{node} --set turn_off=node_test --yes --json {given}");

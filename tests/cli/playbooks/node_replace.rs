@@ -81,7 +81,7 @@ fn a_ready_node_that_is_called_gone_gets_a_warning() {
 }
 
 #[test]
-fn the_node_to_replace_cannot_be_left_out() {
+fn the_node_to_replace_cannot_be_excluded() {
     for (old, shape, fault) in
         [("w2", "1+3@v1.33.4", "F56"), ("w2", "1+3@v1.33.4", "F29"), ("cp2", "3+1@v1.33.4", "F56")]
     {

@@ -199,7 +199,7 @@ fn with_new_runtime() -> String {
 }
 
 #[test]
-fn a_new_minor_version_of_the_runtime_is_named_and_left_out() {
+fn a_new_minor_version_of_the_runtime_is_named_and_excluded() {
     let text = "use std/os\nplaybook \"p\"\nstage s {\n  each node in workers {\n    patch os\n    \
                 if node.package_manager == \"apt\" { read command \"dpkg-query -W containerd.io\" } \
                 else { read command \"rpm -q containerd.io\" }\n  }\n}\n";

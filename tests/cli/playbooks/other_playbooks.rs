@@ -105,7 +105,7 @@ fn workers_only_upgrades_old_workers_and_can_be_rolled_back() {
 }
 
 #[test]
-fn a_worker_that_is_left_out_is_reported_and_not_contacted() {
+fn a_worker_that_is_excluded_is_reported_and_not_contacted() {
     let kup = Kup::new();
     let job = "std/kubeadm-minor --sim 1+3@v1.33.4 --set target=v1.34.2";
     let plan = kup.run(&format!("plan {job} --without w2 --json")).exits(0).json();
@@ -377,7 +377,7 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
 }
 
 #[test]
-fn a_control_plane_node_that_an_upgrade_has_left_out_is_upgraded_first() {
+fn a_control_plane_node_that_an_upgrade_has_excluded_is_upgraded_first() {
     let kup = Kup::new();
     let cluster = "--sim 3+3@v1.33.4 --fault F07@cp2";
     kup.run(&format!("plan std/kubeadm-minor {cluster} --set target=v1.34.2"))

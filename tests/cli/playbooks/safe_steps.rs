@@ -50,7 +50,7 @@ fn one_of_two_drains_that_wait_for_each_other_gives_way() {
 }
 
 #[test]
-fn with_health_warn_a_batch_that_stops_an_application_must_be_accepted() {
+fn with_health_warn_a_batch_that_stops_a_workload_must_be_accepted() {
     let kup = |batch: u32, has_budgets| {
         let playbook = each(&format!("workers batch={batch}"), "reboot drained always=true");
         Kup::new().with("c.toml", data_nodes(has_budgets)).with("p.kup", playbook)

@@ -92,7 +92,7 @@ fn a_hosts_file_that_lacks_a_server_or_has_a_foreign_one_is_refused() {
         let program = shipped("binaries", "");
         let given =
             [("target".to_string(), engine::params::GivenValue::set("v1.34.2"))].into_iter().collect();
-        let blockers = async |hosts: Option<&[hosts::Host]>| {
+        let blockers = async |hosts: Option<&[hosts::HostEntry]>| {
             let program = &program;
             let playbook_dir = "/job".into();
             let given = &given;
@@ -266,7 +266,7 @@ fn kup_names_the_variable_of_kubespray_in_the_plan_and_at_the_end() {
 }
 
 #[test]
-fn kubespray_keeps_a_way_back_open() {
+fn kubespray_keeps_a_rollback_window_open() {
     let kup = kup(KUBESPRAY);
     kup.run("run std/kubeadm-minor --sim s.toml --yes --set target=v1.34.2 --set way_back=5m").exits(3);
     kup.run("rollback --yes").exits(0).says(" rolled back in ");

@@ -52,7 +52,7 @@ fn other_upgrades_include_windows_workers_and_linux_playbooks_ignore_them() {
 }
 
 #[test]
-fn maintenance_leaves_out_windows_workers() {
+fn maintenance_excludes_windows_workers() {
     let upgraded = format!("upgraded_from = \"v1.33.4\"\n{}", shape("v1.34.2", "v1.34.2", "v1.34.2"));
     let kup = Kup::new().with("shape.toml", upgraded);
     for job in ["node-reboot --set always=true", "rollback-worker --set to=v1.33.4"] {

@@ -1,4 +1,4 @@
-//! Views and proposals follow the culprit of a failure, and not the lane that waited.
+//! Views and proposals follow the root cause of a failure, and not the lane that waited.
 
 use serde_json::{Value, json};
 
@@ -35,7 +35,7 @@ fn the_node_that_breaks_pods_is_blamed_and_not_the_one_that_waits_for_them() {
 }
 
 #[test]
-fn a_broken_node_that_is_left_out_gets_no_more_pods() {
+fn a_broken_node_that_is_excluded_gets_no_more_pods() {
     for fault in ["F25", "F52"] {
         let kup = Kup::new();
         kup.run(&format!(
@@ -49,7 +49,7 @@ fn a_broken_node_that_is_left_out_gets_no_more_pods() {
 }
 
 #[test]
-fn a_node_that_runs_its_pods_stays_in_service_when_it_is_left_out() {
+fn a_node_that_runs_its_pods_stays_in_service_when_it_is_excluded() {
     let kup = Kup::new();
     kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F51@w1 --yes").exits(3);
     assert_eq!(proposed_without(&status(&kup)), ["w1"]);

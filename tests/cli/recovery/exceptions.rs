@@ -25,7 +25,7 @@ fn run_next(kup: &Kup, run: &str) -> Ran {
 }
 
 #[test]
-fn every_view_warns_of_a_node_that_was_left_out() {
+fn every_view_warns_of_a_node_that_was_excluded() {
     let kup = Kup::new().env("CLICOLOR_FORCE", "1");
     let yellow = "\x1b[33mdone, except w2";
     let ran = without_broken_worker(&kup).prints(" finished done, except w2\n").says(yellow);
@@ -68,7 +68,7 @@ fn after_the_repair_the_proposed_command_finishes_the_job() {
 }
 
 #[test]
-fn a_node_that_is_left_out_from_the_start_is_an_exception_too() {
+fn a_node_that_is_excluded_from_the_start_is_an_exception_too() {
     let kup = Kup::new();
     let ran = kup.run(&format!("{UPGRADE} --without w2 --with std/chat")).exits(0).says(" done, except w2: ");
     ran.prints("kup: stage workers is done, except w2").prints("kup: the run is done, except w2");

@@ -40,7 +40,7 @@ impl Paused {
 }
 
 #[test]
-fn the_same_command_continues_the_run_and_keeps_its_way_back() {
+fn the_same_command_continues_the_run_and_keeps_its_rollback_window() {
     let paused = Paused::at("1+3@v1.36.8 --fault F23@w2");
     paused.enter(&format!("{UPGRADE} --sim run:RUN")).exits(3).says("so kup will continue it");
     paused
@@ -239,7 +239,7 @@ stage workers {
 }
 on failure { continue failures=1 }
 "#;
-    // Each worker has one pod of the application, and only one of them can be missing.
+    // Each worker has one pod of the workload, and only one of them can be missing.
     let shape = "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 3 }]\n\
                  workload = [{ name = \"web\", replicas = 2 }]\n\
                  answer = [{ line = \"own-check w1\", output = \"no\", code = 1 }]\n";

@@ -65,7 +65,7 @@ fn an_argument_in_the_playbook_stays_stronger_than_the_setting() {
 }
 
 #[test]
-fn a_longer_limit_ends_the_pause_for_a_slow_application() {
+fn a_longer_limit_ends_the_pause_for_a_slow_workload() {
     let kup = Kup::new().with("shape.toml", SLOW_DATABASE);
     kup.run(&format!("{UPGRADE} --sim shape.toml")).exits(3);
     kup.run("resume --set recovery_timeout=4h --yes").exits(0);

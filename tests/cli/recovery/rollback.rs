@@ -26,7 +26,7 @@ fn a_user_decides_about_a_control_plane_node_that_was_deleted() {
 
 #[test]
 fn a_rollback_names_a_node_that_is_not_ready_any_more_although_the_run_has_not_changed_it() {
-    // Without applications, the run pauses long before the kubelet connects again.
+    // Without workloads, the run pauses long before the kubelet connects again.
     let shape =
         "version = \"v1.36.8\"\ncontrol_plane = 3\npool = [{ name = \"w\", count = 3 }]\nworkload = []\n";
     let kup = Kup::new().with("c.toml", shape);
@@ -35,7 +35,7 @@ fn a_rollback_names_a_node_that_is_not_ready_any_more_although_the_run_has_not_c
 }
 
 #[test]
-fn a_worker_that_was_left_out_and_then_deleted_needs_no_undo() {
+fn a_worker_that_was_excluded_and_then_deleted_needs_no_undo() {
     let book = "playbook \"Install\"\nstage one {\n  each node in workers {\n    \
                 run command \"install-app\" { undo { run command \"remove-app\" } }\n  }\n}\n\
                 stage two { soak 2h }\non failure { pause \"look\" }\n";

@@ -148,14 +148,14 @@ fn kube_proxy_goes_back_before_the_api_servers_although_a_worker_is_dead() {
 }
 
 #[test]
-fn the_commands_for_going_back_include_a_broken_worker_that_was_left_out_but_not_a_dead_one() {
-    for (fault, is_left_out) in [("F23", false), ("F68", true)] {
+fn the_commands_for_going_back_include_a_broken_worker_that_was_excluded_but_not_a_dead_one() {
+    for (fault, is_excluded) in [("F23", false), ("F68", true)] {
         let kup = Kup::new().with("c.toml", crate::support::stateless(1, 3));
         kup.run(&format!("{UPGRADE} --sim c.toml --fault {fault}@w3")).exits(3);
         kup.run("resume --without w3 --yes").exits(0);
 
         let refused = kup.run("rollback").says("`kup run std/rollback-worker --set to=v1.33.4");
-        assert_eq!(refused.stderr.contains("--without w3"), is_left_out, "{}", refused.stderr);
+        assert_eq!(refused.stderr.contains("--without w3"), is_excluded, "{}", refused.stderr);
     }
 }
 

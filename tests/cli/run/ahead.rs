@@ -1,4 +1,4 @@
-//! With a batch of one, the next worker gets its new kubeadm while the applications of the previous one recover.
+//! With a batch of one, the next worker gets its new kubeadm while the workloads of the previous one recover.
 
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn is_prepared_ahead(events: &[Value], previous: &str, next: &str) -> bool {
 }
 
 #[test]
-fn only_harmless_steps_begin_before_the_applications_have_recovered() {
+fn only_harmless_steps_begin_before_the_workloads_have_recovered() {
     let events = cluster("40s").run(UP).exits(0).json();
     assert!(!is_prepared_ahead(&events, "w1", "w2"), "w1 is the canary");
     assert!(is_prepared_ahead(&events, "w2", "w3"));

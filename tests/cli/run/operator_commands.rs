@@ -114,7 +114,7 @@ fn an_aborted_run_cannot_be_resumed_but_rolled_back() {
 }
 
 #[test]
-fn after_the_abort_of_a_run_with_a_way_back_the_next_command_finishes_the_upgrade() {
+fn after_the_abort_of_a_run_with_a_rollback_window_the_next_command_finishes_the_upgrade() {
     let kup = Kup::new();
     let run = "run std/kubeadm-minor --set way_back=1h --set target=v1.34.2 --sim 1+1@v1.33.4";
     kup.run(&format!("{run} --yes")).exits(3);

@@ -8,7 +8,7 @@ use crate::support::terminal::{Terminal, timeless};
 
 const SMALL: &str = "kup upgrade v1.37.3 --sim 1+3@v1.36.8 --yes";
 
-/// Returns a cluster with 43 nodes and 90 applications, of which 15 have only one pod.
+/// Returns a cluster with 43 nodes and 90 workloads, of which 15 have only one pod.
 fn large_cluster() -> Kup {
     let mut shape = "version = \"v1.36.8\"\ncontrol_plane = 3\n".to_string();
     shape += "pool = [{ name = \"app\", count = 32 }, { name = \"db\", count = 8 }]\nworkload = [\n";

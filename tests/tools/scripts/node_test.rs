@@ -34,7 +34,7 @@ fn reach_has_no_answer_if_it_cannot_enter_the_pod() {
 }
 
 #[test]
-fn host_leaves_out_the_ports_and_services_that_come_and_go() {
+fn host_excludes_the_ports_and_services_that_come_and_go() {
     let tools = r#"
         ss() { echo 'LISTEN 0 4096 127.0.0.1:2381 0.0.0.0:* users:(("etcd",pid=9,fd=7))
 LISTEN 0 4096 *:10250 *:* users:(("kubelet",pid=8,fd=20))

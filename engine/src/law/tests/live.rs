@@ -5,7 +5,7 @@ use crate::law::live::{
     Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, full_batch, held_without,
     own_undo_conflict,
 };
-use crate::law::{ServerProblem, Severity};
+use crate::law::{ServerProblem, ServerSeverity};
 use crate::plan::Work;
 
 /// Returns three control plane nodes. `problem` is the one that is out of service, if there is one.
@@ -14,7 +14,7 @@ fn live(versions: [&str; 3], problem: &str) -> LiveCluster {
         node: node.to_string(),
         version: version.parse().ok(),
         problem: (node == problem)
-            .then(|| ServerProblem::new(Severity::Node, format!("{node} is not ready"))),
+            .then(|| ServerProblem::new(ServerSeverity::Node, format!("{node} is not ready"))),
     };
     let control_plane = ["cp1", "cp2", "cp3"].into_iter().zip(versions).map(server);
     LiveCluster { control_plane: control_plane.collect(), ..LiveCluster::default() }

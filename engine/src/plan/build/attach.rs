@@ -9,7 +9,7 @@ use dsl::eval::FIRST_SETTING;
 use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
 use dsl::value::Value;
 
-use super::effects::{Line, Source};
+use super::attachment_effects::{Line, Source};
 use super::expand::{Place, node_in};
 use super::policies::Policies;
 use super::{Draft, Frame, plan_error};
@@ -282,7 +282,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Adds the `after` blocks of a point in reverse order, and calls `recover`, which adds the wait of a lane for its
-    /// applications. The `after` of an outage can be what they need, so it comes before this wait. That of a canary
+    /// workloads. The `after` of an outage can be what they need, so it comes before this wait. That of a canary
     /// tests them, so it comes last.
     pub(super) fn attach_after_with(
         &mut self,

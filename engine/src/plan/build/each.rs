@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use dsl::eval::Facts;
+use dsl::eval::ClusterFacts;
 use dsl::law::Law;
 use dsl::program::{Each, Expr, ExprKind, FIRST_WORKERS, Func, OrderKey, Param, ParamRole, Point, Set};
 use dsl::span::Span;
@@ -14,7 +14,7 @@ use super::policies::Policies;
 use super::pools::OwnPace;
 use super::{Draft, Frame};
 use crate::inventory::Node;
-use crate::plan::{Gate, Lanes, Note, ScopeId, ScopeKind, WrappedLane, service};
+use crate::plan::{Gate, Lanes, PlanNote, ScopeId, ScopeKind, WrappedLane, service};
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
@@ -235,12 +235,12 @@ impl<'p> Draft<'p> {
             && let Some(Value::Nodes(nodes)) =
                 groups.iter().find(has_no_name).and_then(|group| group.get("nodes"))
         {
-            self.note(each.over.span, Note::Ungrouped(nodes.clone()));
+            self.note(each.over.span, PlanNote::Ungrouped(nodes.clone()));
         }
     }
 
     /// Notes something about a part of the playbook, once for all lanes and calls that use it.
-    pub(super) fn note(&mut self, part: Span, note: Note) {
+    pub(super) fn note(&mut self, part: Span, note: PlanNote) {
         let note = (part, note);
         if !self.plan.notes.contains(&note) {
             self.plan.notes.push(note);
@@ -301,7 +301,7 @@ impl<'p> Draft<'p> {
         // Servers go one by one. The plan notes this if it overrides the `batch` of workers in the same set.
         let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
         if one_by_one && batches.iter().any(|size| *size > 1) && !self.has_only_servers(each, elements) {
-            self.note(each.over.span, Note::OneAtATime);
+            self.note(each.over.span, PlanNote::OneAtATime);
         }
         if one_by_one || batches.is_empty() {
             batches = vec![1];
@@ -309,7 +309,7 @@ impl<'p> Draft<'p> {
 
         // Note if all lanes are canaries. A single one needs no note: many playbooks use one canary, even with one node.
         if canary > 1 && canary >= total && total > 0 && self.cluster.inventory.only.is_empty() {
-            self.note(each.over.span, Note::OnlyCanaries);
+            self.note(each.over.span, PlanNote::OnlyCanaries);
         }
         Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })
     }
@@ -412,7 +412,7 @@ mod tests {
 
     use crate::inventory::{Inventory, Node};
     use crate::plan::tests::playbook::Folders;
-    use crate::plan::{Note, Plan, ScopeKind, build};
+    use crate::plan::{Plan, PlanNote, ScopeKind, build};
 
     struct Book(String);
 
@@ -449,8 +449,8 @@ mod tests {
             _ => None,
         });
         assert_eq!(groups.collect::<Vec<_>>(), ["a", "b", "none"]);
-        let notes: Vec<&Note> = plan.notes.iter().map(|(_, note)| note).collect();
-        assert_eq!(notes, [&Note::Ungrouped(vec!["w3".to_string()])]);
+        let notes: Vec<&PlanNote> = plan.notes.iter().map(|(_, note)| note).collect();
+        assert_eq!(notes, [&PlanNote::Ungrouped(vec!["w3".to_string()])]);
     }
 
     #[test]

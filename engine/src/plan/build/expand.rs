@@ -12,7 +12,7 @@ use dsl::value::{LOCAL, Value};
 use super::attach::{Matches, Outages};
 use super::policies::Policies;
 use super::{Args, Draft, Frame, plan_error};
-use crate::claim::Claim;
+use crate::claim::PlanClaim;
 use crate::plan::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
@@ -98,7 +98,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             draft.attach_unfinished(None, &place, &frame);
         }
 
-        // Wait for the applications of the nodes that the stage has returned. The last stage looks at the whole plan.
+        // Wait for the workloads of the nodes that the stage has returned. The last stage looks at the whole plan.
         let first = if number < program.stages.len() { Some(first) } else { None };
         draft.await_recoveries(first, &place, &frame, stage.span);
     }
@@ -187,11 +187,11 @@ impl<'p> Draft<'p> {
             Stmt::Each(each) => self.each(each, place, frame),
             Stmt::If(choice) => {
                 let Some(holds) = self.decide(&choice.cond, frame, place.stage) else { return };
-                let (block, left_out) = match holds == Value::Bool(true) {
+                let (block, excluded) = match holds == Value::Bool(true) {
                     true => (&choice.then, &choice.other),
                     false => (&choice.other, &choice.then),
                 };
-                if !left_out.0.is_empty() {
+                if !excluded.0.is_empty() {
                     let lane = self.plan.lane_of(place.scope);
                     self.plan.shortened.insert(lane.unwrap_or(ScopeId(0)));
                 }
@@ -281,7 +281,7 @@ impl<'p> Draft<'p> {
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             frame.bind(binding.slot, result);
         }
-        if self.task(step).header.kind == program::Kind::Release
+        if self.task(step).header.kind == program::VerbKind::Release
             && let Some(node) = self.plan.steps.get(first).and_then(|release| release.node.clone())
         {
             self.attach_unfinished(Some(&node), place, frame);
@@ -486,7 +486,7 @@ impl<'p> Draft<'p> {
 
     /// Returns that a step runs, unless these claims cordon a host outside the cluster. The same steps then
     /// work for the members of a stacked and of an external etcd.
-    fn work_before_probes(&self, claims: &[Claim]) -> Work {
+    fn work_before_probes(&self, claims: &[PlanClaim]) -> Work {
         let inventory = self.cluster.inventory;
         let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);
         match service::cordoned(claims).filter(is_outside).filter(|_| !inventory.cluster.is_empty()) {

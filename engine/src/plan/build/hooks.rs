@@ -7,9 +7,9 @@ use dsl::value::Value;
 
 use super::policies::Policies;
 use super::{Draft, Frame};
-use crate::plan::effects::{Answer, Change, Effects};
+use crate::plan::effects::{Certainty, HostChange, HostEffects};
 use crate::plan::placeholders::{mark, unmarked};
-use crate::plan::{Hook, Plan, ScopeId, Step};
+use crate::plan::{Plan, PlanHook, ScopeId, Step};
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let program = draft.program;
@@ -52,9 +52,9 @@ fn download_lanes(plan: &Plan) -> HashSet<ScopeId> {
 }
 
 fn only_downloads(step: &Step) -> bool {
-    let effects = Effects::of(step, None);
-    let is_users = effects.does(Change::Download) == Answer::Yes
-        && effects.only(&[Change::Download, Change::Repositories]);
+    let effects = HostEffects::of(step, None);
+    let is_users = effects.does(HostChange::Download) == Certainty::Yes
+        && effects.only(&[HostChange::Download, HostChange::Repositories]);
     step.only_downloads() || is_users
 }
 
@@ -70,6 +70,6 @@ fn add<'p>(draft: &mut Draft<'p>, hook: &'p program::Hook, scope: Option<ScopeId
         draft.add_limits(&hook.body, &frame, &Policies::default(), &mut steps.iter_mut());
         steps.iter_mut().for_each(|step| step.text = unmarked(&step.text));
         let text = hook.text.clone();
-        draft.plan.hooks.push(Hook { on: hook.on, when: hook.when, scope, text, steps });
+        draft.plan.hooks.push(PlanHook { on: hook.on, when: hook.when, scope, text, steps });
     }
 }

@@ -2,11 +2,12 @@
 //! inputs always give the same plan.
 
 mod attach;
+mod attachment_effects;
 mod claims;
 mod each;
 mod edges;
 mod effective_undo;
-mod effects;
+mod emptydir_refusal;
 mod expand;
 mod handlers;
 mod hooks;
@@ -15,7 +16,6 @@ mod missing_facts;
 mod node_settings;
 mod node_state;
 mod node_tests;
-mod own_refusal;
 mod policies;
 mod pools;
 mod question;
@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use dsl::code;
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::eval::{Env, FIRST_SETTING, Facts, eval, eval_ref};
+use dsl::eval::{ClusterFacts, Env, FIRST_SETTING, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
 use dsl::program::{
     self, Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task,
@@ -46,16 +46,16 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use self::attach::Outages;
-use self::effects::{Effects, PartialSet, Source};
+use self::attachment_effects::{AttachmentEffects, PartialSet, Source};
 use self::expand::Place;
 use self::missing_facts::none_in_text;
 use self::node_tests::Untested;
 use self::policies::Policies;
 use super::batches::{pool_sizes, takes_pods};
-use super::{Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work};
-use crate::applications::{NodeSettings, Settings};
+use super::{Gate, Plan, PlanAttachment, PlanNote, ScopeId, Step, Takes, Work};
 use crate::claim::Name;
 use crate::inventory::Inventory;
+use crate::workloads::{NodeSettings, WorkloadSettings};
 
 pub use self::effective_undo::with_drains_as_undos;
 pub(crate) use self::missing_facts::refuse_missing_facts;
@@ -79,7 +79,7 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
         }
     }
     if !inventory.only.is_empty() {
-        leave_out_snapshots_for_others(&mut plan, program, inventory, params);
+        exclude_snapshots_for_others(&mut plan, program, inventory, params);
     }
     Ok(plan)
 }
@@ -116,13 +116,14 @@ fn expand_all(
     let of_nodes = std::mem::take(&mut draft.node_settings);
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
-    let settings = Settings::new(|name| setting(name).map(|id| &values[*id as usize]));
-    plan.applications = Some(Settings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
+    let settings = WorkloadSettings::new(|name| setting(name).map(|id| &values[*id as usize]));
+    plan.workloads =
+        Some(WorkloadSettings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
     Ok((plan, partial_sets))
 }
 
 /// Returns the values of all parameters and settings. Those that are not in `params` have their defaults.
-fn values_by_id(program: &Program, params: &[Value], facts: &dyn Facts) -> Result<Vec<Value>> {
+fn values_by_id(program: &Program, params: &[Value], facts: &dyn ClusterFacts) -> Result<Vec<Value>> {
     let mut values = vec![Value::None; program.params.len() + program.fixed.len()];
     let given: HashMap<u32, &Value> = program.params.iter().map(|param| param.id).zip(params).collect();
     for param in program.params_in_order() {
@@ -139,12 +140,7 @@ fn values_by_id(program: &Program, params: &[Value], facts: &dyn Facts) -> Resul
 
 /// Leaves out a snapshot that only the nodes outside of `--only` need. It stays if the rest of the plan changes more than its
 /// nodes, or has a step whose effect kup does not know.
-fn leave_out_snapshots_for_others(
-    plan: &mut Plan,
-    program: &Program,
-    inventory: &Inventory,
-    params: &[Value],
-) {
+fn exclude_snapshots_for_others(plan: &mut Plan, program: &Program, inventory: &Inventory, params: &[Value]) {
     let saves = |step: &Step| step.prepares && step.gives.is_none() && Name::Snapshot.is_in(&step.ensures);
     let needs = |step: &Step| Name::Snapshot.is_in(&step.needs);
     let may_need = |step: &Step| needs(step) || step.is_custom() || step.effect == Effect::ChangesCluster;
@@ -194,9 +190,9 @@ struct Draft<'p> {
     /// The values of the parameters and settings, by their IDs.
     params: &'p [Value],
     outages: Outages,
-    effects: Effects,
+    effects: AttachmentEffects,
     untested: Untested,
-    /// The settings for applications that attachments give to nodes.
+    /// The settings for workloads that attachments give to nodes.
     node_settings: BTreeMap<String, NodeSettings>,
     /// The loops that have `canary=`, and no node.
     empty_canary_loops: Vec<ScopeId>,
@@ -297,7 +293,7 @@ impl<'p> Draft<'p> {
     fn new(program: &'p Program, inventory: &'p Inventory, params: &'p [Value]) -> Draft<'p> {
         let named =
             program.params.iter().map(|param| (param.name.clone(), params[param.id as usize].clone()));
-        let attachment = |written: &program::Attachment| Attachment {
+        let attachment = |written: &program::Attachment| PlanAttachment {
             place: written.place.clone(),
             text: written.text.clone(),
             points: 0,
@@ -312,7 +308,7 @@ impl<'p> Draft<'p> {
             program,
             params,
             outages: Outages::default(),
-            effects: Effects::new(program),
+            effects: AttachmentEffects::new(program),
             untested: Untested::default(),
             node_settings: BTreeMap::new(),
             empty_canary_loops: Vec::new(),
@@ -346,7 +342,7 @@ impl<'p> Draft<'p> {
                 && let Some(part) = none_in_text(default, &self.env(&frame))
                 && self.eval_in(default, &frame).as_ref() == Ok(value)
             {
-                self.note(part.span, Note::NoneInText);
+                self.note(part.span, PlanNote::NoneInText);
             }
         }
     }
@@ -418,7 +414,7 @@ impl<'p> Draft<'p> {
         };
         args.known.push(value);
         if let Some(part) = none {
-            self.note(part.span, Note::NoneInText);
+            self.note(part.span, PlanNote::NoneInText);
         }
         Ok(())
     }
@@ -618,7 +614,7 @@ impl<'p> Cluster<'p> {
     }
 }
 
-impl Facts for Cluster<'_> {
+impl ClusterFacts for Cluster<'_> {
     fn set(&self, set: Set) -> Vec<String> {
         self.inventory.set(set)
     }

@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use super::Draft;
 use super::policies::Policies;
 use crate::plan::batches::{batch_of_pool, most_of_pool, takes_pods};
-use crate::plan::{Gate, Group, Lanes, Pool, ScopeId, ScopeKind};
+use crate::plan::{Gate, LaneGroup, LanePool, Lanes, ScopeId, ScopeKind};
 
 /// The lanes of an `each` to which attachments give their own pace.
 #[derive(Default)]
@@ -50,7 +50,7 @@ impl<'p> Draft<'p> {
         let mut with_own_batch = Vec::new();
         for (_, sizes, lanes) in own.batches {
             let batches = sizes.iter().map(|size| size.of(lanes.len()).min(lanes.len())).collect();
-            with_own_batch.push(Group::new(lanes, batches));
+            with_own_batch.push(LaneGroup::new(lanes, batches));
         }
 
         // If such a batch is larger than that of the `each`, the latter grows. The other lanes keep the old size as a
@@ -78,7 +78,7 @@ impl<'p> Draft<'p> {
         for (attachment, lanes) in
             own.canaries.into_iter().filter(|(_, lanes)| lanes.len() < each.lanes.len())
         {
-            groups.push(Group { batches: vec![1, lanes.len()], lanes, canary_of: Some(attachment) });
+            groups.push(LaneGroup { batches: vec![1, lanes.len()], lanes, canary_of: Some(attachment) });
         }
 
         each.pools.groups = groups;
@@ -88,7 +88,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the pools of an `each`, or `None` if one of its lanes is not that of a node.
-    fn pools(&self, each: &Lanes, batch: &[BatchSize]) -> Option<Vec<Pool>> {
+    fn pools(&self, each: &Lanes, batch: &[BatchSize]) -> Option<Vec<LanePool>> {
         let mut by_name: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
         for lane in &each.lanes {
             let node = self.cluster.inventory.nodes.get(self.plan.node_of(*lane)?)?;
@@ -97,13 +97,13 @@ impl<'p> Draft<'p> {
         let pool = |(name, lanes): (String, Vec<ScopeId>)| {
             let nodes = self.pool_size(&name, &lanes);
             let batches = batch.iter().map(|size| batch_of_pool(*size, nodes)).collect();
-            Pool { name, lanes, batches }
+            LanePool { name, lanes, batches }
         };
         Some(by_name.into_iter().map(pool).collect())
     }
 
     /// Returns a limit for each pool in which a batch could take all workers that are not already out of service.
-    fn reduced_pools(&self, each: &Lanes) -> Vec<Group> {
+    fn reduced_pools(&self, each: &Lanes) -> Vec<LaneGroup> {
         let mut serving: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
         for lane in &each.lanes {
             let node = self.plan.node_of(*lane).and_then(|name| self.cluster.inventory.nodes.get(name));
@@ -120,7 +120,7 @@ impl<'p> Draft<'p> {
             let batches = pool.map_or(&each.batches, |pool| &pool.batches);
             let can_take_all = lanes.len() > most && batches.iter().any(|size| *size > most);
             if can_take_all && in_service < self.pool_size(&name, &lanes) {
-                groups.push(Group::new(lanes, vec![most]));
+                groups.push(LaneGroup::new(lanes, vec![most]));
             }
         }
         groups
@@ -146,8 +146,8 @@ impl<'p> Draft<'p> {
 
 /// Enlarges the batches of some lanes, up to `most`, where an attachment sets a larger batch. Returns the
 /// group in which the others keep the old sizes.
-fn make_room(lanes: &[ScopeId], batches: &mut [usize], own: &[Group], most: usize) -> Option<Group> {
-    let contains = |group: &Group, lane: &ScopeId| group.lanes.binary_search(lane).is_ok();
+fn make_room(lanes: &[ScopeId], batches: &mut [usize], own: &[LaneGroup], most: usize) -> Option<LaneGroup> {
+    let contains = |group: &LaneGroup, lane: &ScopeId| group.lanes.binary_search(lane).is_ok();
     let inside = own.iter().filter(|group| lanes.iter().any(|lane| contains(group, lane)));
     let largest = inside.flat_map(|group| group.batches.iter().copied()).max()?.min(most);
     if batches.iter().all(|size| *size >= largest) {
@@ -155,7 +155,7 @@ fn make_room(lanes: &[ScopeId], batches: &mut [usize], own: &[Group], most: usiz
     }
 
     let others = lanes.iter().copied().filter(|lane| !own.iter().any(|group| contains(group, lane)));
-    let others = Group::new(others.collect(), batches.to_vec());
+    let others = LaneGroup::new(others.collect(), batches.to_vec());
     for size in batches {
         *size = largest.max(*size);
     }

@@ -1,5 +1,5 @@
-//! Adds the step that waits for the applications of a drained node. Each playbook gets it, at the end of the lane or stage that
-//! returns the node. So the steps after an `uncordon` come first: they can be what an application needs.
+//! Adds the step that waits for the workloads of a drained node. Each playbook gets it, at the end of the lane or stage that
+//! returns the node. So the steps after an `uncordon` come first: they can be what a workload needs.
 
 use dsl::program::Task;
 use dsl::span::Span;
@@ -12,7 +12,7 @@ use crate::claim::Name;
 use crate::plan::{Step, service};
 
 impl<'p> Draft<'p> {
-    /// Adds a wait for the applications of each node that a lane or a stage has returned to service, unless one of its
+    /// Adds a wait for the workloads of each node that a lane or a stage has returned to service, unless one of its
     /// steps waits already. `block` is its line, and `first` the index of its first step. At the end of the plan,
     /// `first` is `None` and all steps count.
     pub(super) fn await_recoveries(

@@ -2,14 +2,14 @@
 
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
-use dsl::eval::Facts;
+use dsl::eval::ClusterFacts;
 use dsl::program::{self, ExprKind, Program};
 use dsl::value::Value;
 use indexmap::IndexSet;
 
 use super::{build, plan_error};
 use crate::inventory::Inventory;
-use crate::plan::{Attachment, Plan};
+use crate::plan::{Plan, PlanAttachment};
 
 pub(super) const ALLOW: &str =
     "if this is expected on some clusters, add `allow no-match \"reason\"` to its block";
@@ -22,7 +22,7 @@ pub fn unmatched_attachments(
     params: &[Value],
     plan: &Plan,
 ) -> Vec<Diagnostic> {
-    let misses = |attachment: &Attachment| attachment.matches == 0 && attachment.may_miss.is_none();
+    let misses = |attachment: &PlanAttachment| attachment.matches == 0 && attachment.may_miss.is_none();
     if (!plan.attachments.iter().any(misses) && plan.idle_lines.is_empty()) || program.releases() {
         return Vec::new();
     }
@@ -49,7 +49,7 @@ pub fn unmatched_attachments(
 }
 
 /// Returns the error for an attachment that matches nothing: the plan lacks its point, or its condition never holds.
-fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
+fn no_match(planned: &PlanAttachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
     let text = &planned.text;
     let span = Some(written.span);
     if planned.points == 0 {

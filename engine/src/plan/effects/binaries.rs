@@ -1,7 +1,7 @@
 //! The table of known binaries: what each one changes, and which files it writes.
 
-use super::Change::{self, *};
-use super::Effects;
+use super::HostChange::{self, *};
+use super::HostEffects;
 use crate::shell::{SimpleCommand, name_of};
 
 /// The binaries that change nothing, except for the uses in [`WRITERS`].
@@ -18,7 +18,7 @@ const RELOADS: &str = "reload daemon-reload daemon-reexec --reload --reload-rule
 
 /// The binaries, the arguments that select the row, and the changes. The first match counts. An empty list matches all, `a+b`
 /// needs both arguments, and `a*` is a prefix.
-const TABLE: &[(&str, &str, &[Change])] = &[
+const TABLE: &[(&str, &str, &[HostChange])] = &[
     (READERS, "", &[]),
     ("chmod chown mkdir mktemp restorecon rm rmdir touch", "", &[Files]),
     ("cp dd install ln mv rsync scp tar truncate unzip", "", &[Content]),
@@ -107,7 +107,7 @@ const WRITERS: &[(&str, Written)] = &[
 ];
 
 /// Returns the changes of a command, or `None` if its binary is unknown.
-pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
+pub(super) fn changes(words: &[String]) -> Option<Vec<HostChange>> {
     let binary = name_of(words.first()?);
     let args: Vec<&str> = words[1..].iter().map(String::as_str).collect();
     let has = |wanted: &str| match wanted.strip_suffix('*') {
@@ -119,7 +119,7 @@ pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
         _ if is_listed(binary, READERS) => {}
         // The line runs on another host, or as another user.
         ("ssh", [.., line]) | (_, [.., "-c", line]) if line.contains(' ') => {
-            return Effects::of_line(line).only_reload().then(|| vec![Reload, Other]);
+            return HostEffects::of_line(line).only_reload().then(|| vec![Reload, Other]);
         }
         _ if is_restart_script(binary) => return Some(vec![Reload, Other]),
         ("haproxy", ["-c", ..])

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::Change::{self, *};
-use super::{Answer, names};
+use super::HostChange::{self, *};
+use super::{Certainty, names};
 use crate::shell::{SimpleCommand, UNKNOWN_VALUE};
 
 /// A change through a file.
 #[derive(Clone, Debug)]
 pub(super) struct Edit {
-    pub(super) change: Change,
+    pub(super) change: HostChange,
     /// The subjects of the change.
     pub(super) names: Vec<String>,
-    pub(super) answer: Answer,
+    pub(super) answer: Certainty,
 }
 
 /// The edits of a file that make a change.
@@ -33,7 +33,7 @@ const NETWORK_FILES: &str =
 const PACKAGE_FILES: &str = "/etc/apt /etc/dnf /etc/pki /etc/yum /etc/zypp /usr/share/keyrings";
 
 /// The beginnings of paths, and the change that an edit makes.
-const TABLE: &[(&str, When, Change)] = &[
+const TABLE: &[(&str, When, HostChange)] = &[
     (KUBELET_FILES, When::Always, Kubelet),
     (KUBELET_FILES, When::About("swap"), Swap),
     (
@@ -57,7 +57,7 @@ const TABLE: &[(&str, When, Change)] = &[
 /// Returns the changes of a verb that writes `content`, in place of the lines that match `replaced`.
 pub(super) fn of_verb(path: &str, content: &str, replaced: Option<&str>) -> Vec<Edit> {
     let old = replaced.unwrap_or_default().replace('\\', " ");
-    edits(path, &format!("{content} {old}"), &removed(&old, content), Answer::Yes)
+    edits(path, &format!("{content} {old}"), &removed(&old, content), Certainty::Yes)
 }
 
 /// Returns the changes through a file whose path only the run knows. It can be any that the commands of the text name.
@@ -77,23 +77,23 @@ pub(super) fn of_command(path: &str, command: &SimpleCommand, unnamed: &[Edit]) 
     if command.words[0] == "sed" {
         gone.extend(command.words[1..].iter().flat_map(|script| removed_by_sed(script)));
     }
-    edits(path, &format!("{} {}", command.words.join(" "), command.input), &gone, Answer::Yes)
+    edits(path, &format!("{} {}", command.words.join(" "), command.input), &gone, Certainty::Yes)
 }
 
 /// Returns what an unknown binary may change, to judge by the files in its words.
 pub(super) fn of_unknown(words: &[String]) -> Vec<Edit> {
     let text = words.join(" ");
-    let found = names(words).into_iter().flat_map(|path| edits(&path, &text, &[], Answer::Unknown));
+    let found = names(words).into_iter().flat_map(|path| edits(&path, &text, &[], Certainty::Unknown));
     // A subject would make this a guess on top of a guess.
     let mut found: Vec<Edit> = found.map(|edit| Edit { names: Vec::new(), ..edit }).collect();
     if text.split(|c: char| !c.is_alphabetic()).any(|word| word == "hugepages") {
-        found.push(Edit { change: HugePages, names: Vec::new(), answer: Answer::Unknown });
+        found.push(Edit { change: HugePages, names: Vec::new(), answer: Certainty::Unknown });
     }
     found
 }
 
 /// `text` describes the edit, and `gone` has the names that it removes from the file.
-fn edits(path: &str, text: &str, gone: &[String], answer: Answer) -> Vec<Edit> {
+fn edits(path: &str, text: &str, gone: &[String], answer: Certainty) -> Vec<Edit> {
     let mut found = Vec::new();
     for (starts, when, change) in TABLE {
         if !starts.split(' ').any(|start| path.starts_with(start)) {

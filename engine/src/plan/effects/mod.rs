@@ -6,7 +6,7 @@ mod files;
 #[cfg(test)]
 mod tests;
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 
 use self::files::Edit;
@@ -15,7 +15,7 @@ use crate::shell::{SimpleCommand, TOO_DEEP, UNKNOWN_VALUE, simple_commands};
 
 /// Whether a step makes a change. Of several commands, the greatest answer counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Answer {
+pub enum Certainty {
     /// No command makes it.
     No,
     /// A binary that kup does not know may make it.
@@ -26,7 +26,7 @@ pub enum Answer {
 
 /// Something that a step does on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum HostChange {
     /// Creates or deletes files, or changes their permissions.
     Files,
     /// Writes into a file.
@@ -87,11 +87,11 @@ pub enum Change {
 
 /// One command of a step, or the work of a verb such as `write file`.
 #[derive(Clone, Debug, Default)]
-pub struct Command {
+pub struct ParsedCommand {
     /// The binary and its arguments.
     words: Vec<String>,
     /// The effect of the binary; `None` if it is unknown.
-    changes: Option<Vec<Change>>,
+    changes: Option<Vec<HostChange>>,
     /// The paths, units, ports and other names in its arguments.
     names: Vec<String>,
     /// The effects of the files that it writes.
@@ -102,37 +102,37 @@ pub struct Command {
 
 /// The effects of one or more steps, in order.
 #[derive(Clone, Debug, Default)]
-pub struct Effects(Vec<Command>);
+pub struct HostEffects(Vec<ParsedCommand>);
 
-impl Effects {
+impl HostEffects {
     /// Returns what a user's step does. `script` is the text of its script, if that is for a shell.
-    pub fn of(step: &Step, script: Option<&str>) -> Effects {
-        let content: Vec<String> = step.args_with(Role::Content).flat_map(texts).collect();
-        if step.kind == Kind::File {
+    pub fn of(step: &Step, script: Option<&str>) -> HostEffects {
+        let content: Vec<String> = step.args_with(ArgumentRole::Content).flat_map(texts).collect();
+        if step.kind == VerbKind::File {
             let path = step.written_file().unwrap_or(UNKNOWN_VALUE);
-            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(Role::Replaced));
-            return Effects(vec![Command {
-                changes: Some(vec![Change::Content]),
+            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(ArgumentRole::Replaced));
+            return HostEffects(vec![ParsedCommand {
+                changes: Some(vec![HostChange::Content]),
                 edits,
-                ..Command::default()
+                ..ParsedCommand::default()
             }]);
         }
-        if step.kind == Kind::Setup {
-            return Effects(vec![Command::of_setup(step)]);
+        if step.kind == VerbKind::Setup {
+            return HostEffects(vec![ParsedCommand::of_setup(step)]);
         }
-        if step.kind != Kind::Command {
-            return Effects::default();
+        if step.kind != VerbKind::Command {
+            return HostEffects::default();
         }
 
-        let Some(file) = step.text_arg(Role::Script) else {
+        let Some(file) = step.text_arg(ArgumentRole::Script) else {
             // A line that uses a result is unknown until the run.
-            return Effects::of_line(step.text_arg(Role::Command).unwrap_or(UNKNOWN_VALUE));
+            return HostEffects::of_line(step.text_arg(ArgumentRole::Command).unwrap_or(UNKNOWN_VALUE));
         };
-        let call = Command::unknown([&[file.to_string()], &content[..]].concat());
-        let Some(text) = script else { return Effects(vec![call]) };
+        let call = ParsedCommand::unknown([&[file.to_string()], &content[..]].concat());
+        let Some(text) = script else { return HostEffects(vec![call]) };
 
         // A script has many arguments of its own, so only those of the step say what its unknown binaries are about.
-        let mut effects = Effects::of_text(text, &content);
+        let mut effects = HostEffects::of_text(text, &content);
         for command in effects.0.iter_mut().filter(|command| command.changes.is_none()) {
             command.names.retain(|name| call.names.contains(name));
         }
@@ -140,15 +140,15 @@ impl Effects {
     }
 
     /// Returns what a command line does.
-    pub fn of_line(line: &str) -> Effects {
-        Effects::of_text(line, &[])
+    pub fn of_line(line: &str) -> HostEffects {
+        HostEffects::of_text(line, &[])
     }
 
-    fn of_text(text: &str, args: &[String]) -> Effects {
+    fn of_text(text: &str, args: &[String]) -> HostEffects {
         let parsed = simple_commands(text, args);
         let unnamed_file = files::of_unnamed(&parsed);
         let mut directory = "";
-        let mut commands: Vec<Command> = Vec::new();
+        let mut commands: Vec<ParsedCommand> = Vec::new();
         for (index, simple) in parsed.iter().enumerate() {
             if let [program, path] = &simple.words[..]
                 && program == "cd"
@@ -156,56 +156,56 @@ impl Effects {
                 directory = path;
             }
 
-            let mut command = Command::of(simple, directory, &unnamed_file);
+            let mut command = ParsedCommand::of(simple, directory, &unnamed_file);
             if simple.words.iter().any(|word| word == "start")
                 && let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words))
             {
-                stop.changes = Some(vec![Change::Reload, Change::Interrupt]);
-                command.changes.get_or_insert_default().push(Change::Reload);
+                stop.changes = Some(vec![HostChange::Reload, HostChange::Interrupt]);
+                command.changes.get_or_insert_default().push(HostChange::Reload);
             }
-            if command.is(Change::Reload) {
+            if command.is(HostChange::Reload) {
                 for substitution in &mut commands[index - simple.substitutions..] {
                     substitution.is_for_restart = true;
                 }
             }
             commands.push(command);
         }
-        Effects(commands)
+        HostEffects(commands)
     }
 
     /// Adds the effects of a later step.
-    pub fn append(&mut self, later: Effects) {
+    pub fn append(&mut self, later: HostEffects) {
         self.0.extend(later.0);
     }
 
     /// Returns the commands.
-    pub fn commands(&self) -> &[Command] {
+    pub fn commands(&self) -> &[ParsedCommand] {
         &self.0
     }
 
     /// Returns whether a command makes a change. Any unknown binary may make it.
-    pub fn does(&self, change: Change) -> Answer {
-        let answer = |command: &Command| {
-            let doubt = if command.changes.is_none() { Answer::Unknown } else { Answer::No };
+    pub fn does(&self, change: HostChange) -> Certainty {
+        let answer = |command: &ParsedCommand| {
+            let doubt = if command.changes.is_none() { Certainty::Unknown } else { Certainty::No };
             command.does_to(change, None).max(doubt)
         };
-        self.0.iter().map(answer).max().unwrap_or(Answer::No)
+        self.0.iter().map(answer).max().unwrap_or(Certainty::No)
     }
 
     /// Returns whether a change to a mount, a unit or another subject is in place at the end. An unknown binary may make it only if
     /// its arguments name the subject, or without one, a file that matters for the change.
-    pub fn does_to(&self, change: Change, subject: Option<&str>) -> Answer {
-        self.cause(change, subject).map_or(Answer::No, |command| command.does_to(change, subject))
+    pub fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
+        self.cause(change, subject).map_or(Certainty::No, |command| command.does_to(change, subject))
     }
 
-    /// Returns the command that decides the answer of [`Effects::does_to`], unless that is no.
-    pub fn cause(&self, change: Change, subject: Option<&str>) -> Option<&Command> {
-        let mut causes: Vec<&Command> = Vec::new();
+    /// Returns the command that decides the answer of [`HostEffects::does_to`], unless that is no.
+    pub fn cause(&self, change: HostChange, subject: Option<&str>) -> Option<&ParsedCommand> {
+        let mut causes: Vec<&ParsedCommand> = Vec::new();
         for command in &self.0 {
             if command.reverts(change, subject) {
                 // An edit still applies at the next boot.
                 causes.retain(|cause| !cause.edits.is_empty() && cause.changes.is_some());
-            } else if command.does_to(change, subject) != Answer::No {
+            } else if command.does_to(change, subject) != Certainty::No {
                 causes.push(command);
             }
         }
@@ -214,7 +214,7 @@ impl Effects {
 
     /// Returns the first binary that kup does not know.
     pub fn unknown_binary(&self) -> Option<&str> {
-        self.0.iter().find(|command| command.changes.is_none()).map(Command::binary)
+        self.0.iter().find(|command| command.changes.is_none()).map(ParsedCommand::binary)
     }
 
     /// Returns whether kup has stopped reading the commands, because they are nested too deeply.
@@ -223,28 +223,28 @@ impl Effects {
     }
 
     /// Returns whether all binaries are known, and make only these changes besides those through files.
-    pub fn only(&self, allowed: &[Change]) -> bool {
+    pub fn only(&self, allowed: &[HostChange]) -> bool {
         self.0.iter().all(|command| command.only(allowed))
     }
 
     /// Returns whether the commands at most restart or reboot, so that they cannot be the repair of swap or a disk.
     pub fn only_restart(&self) -> bool {
-        self.only(&[Change::Reboot, Change::Interrupt, Change::Reload, Change::Start])
-            && self.does(Change::Swap) == Answer::No
+        self.only(&[HostChange::Reboot, HostChange::Interrupt, HostChange::Reload, HostChange::Start])
+            && self.does(HostChange::Swap) == Certainty::No
     }
 
     /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.
     pub(crate) fn only_reload(&self) -> bool {
-        let is_repeatable = |command: &Command| {
-            command.is(Change::Reload)
+        let is_repeatable = |command: &ParsedCommand| {
+            command.is(HostChange::Reload)
                 || command.only(&[])
                 || (command.is_for_restart && command.changes.is_none())
         };
-        self.0.iter().any(|command| command.is(Change::Reload)) && self.0.iter().all(is_repeatable)
+        self.0.iter().any(|command| command.is(HostChange::Reload)) && self.0.iter().all(is_repeatable)
     }
 }
 
-impl Command {
+impl ParsedCommand {
     /// Returns the binary, or the file of a script.
     pub fn binary(&self) -> &str {
         match self.words.first().map(String::as_str) {
@@ -259,23 +259,26 @@ impl Command {
     }
 
     /// Describes a parsed command. `unnamed_file` has the changes through a path that only the run knows.
-    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> Command {
+    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> ParsedCommand {
         let words = simple.words.clone();
         let mut command = match binaries::changes(&words) {
-            Some(changes) => {
-                Command { changes: Some(changes), names: names(&words[1..]), words, ..Command::default() }
-            }
-            None => Command::unknown(words),
+            Some(changes) => ParsedCommand {
+                changes: Some(changes),
+                names: names(&words[1..]),
+                words,
+                ..ParsedCommand::default()
+            },
+            None => ParsedCommand::unknown(words),
         };
 
         let written = binaries::written_paths(simple);
-        let is_deletion = command.is(Change::Files) && simple.file.is_none();
+        let is_deletion = command.is(HostChange::Files) && simple.file.is_none();
         // A restart may write a log.
         if let Some(changes) = &mut command.changes
             && !written.is_empty()
             && !is_deletion
         {
-            changes.push(Change::Content);
+            changes.push(HostChange::Content);
         }
         for path in written {
             let path = if path.starts_with(['/', '$']) { path } else { format!("{directory}/{path}") };
@@ -284,66 +287,75 @@ impl Command {
         command
     }
 
-    fn unknown(words: Vec<String>) -> Command {
-        Command { names: names(&words[1..]), edits: files::of_unknown(&words), words, ..Command::default() }
+    fn unknown(words: Vec<String>) -> ParsedCommand {
+        ParsedCommand {
+            names: names(&words[1..]),
+            edits: files::of_unknown(&words),
+            words,
+            ..ParsedCommand::default()
+        }
     }
 
     /// Describes a step that sets up a service or packages.
-    fn of_setup(step: &Step) -> Command {
-        let Some(service) = step.text_arg(Role::Service) else {
+    fn of_setup(step: &Step) -> ParsedCommand {
+        let Some(service) = step.text_arg(ArgumentRole::Service) else {
             let names = names(&Vec::from_iter(step.args.values().flat_map(texts)));
-            return Command { changes: Some(vec![Change::Packages]), names, ..Command::default() };
+            return ParsedCommand {
+                changes: Some(vec![HostChange::Packages]),
+                names,
+                ..ParsedCommand::default()
+            };
         };
 
         let mut changes = Vec::new();
         for (name, value) in step.args.iter() {
             let Value::Bool(is_on) = value else { continue };
-            changes.push(match (step.traits.param(Role::Running) == Some(name), is_on) {
-                (true, true) => Change::Start,
-                (true, false) => Change::Stop,
-                (false, true) => Change::Enable,
-                (false, false) => Change::Disable,
+            changes.push(match (step.traits.param(ArgumentRole::Running) == Some(name), is_on) {
+                (true, true) => HostChange::Start,
+                (true, false) => HostChange::Stop,
+                (false, true) => HostChange::Enable,
+                (false, false) => HostChange::Disable,
             });
         }
-        Command { changes: Some(changes), names: names(&[service]), ..Command::default() }
+        ParsedCommand { changes: Some(changes), names: names(&[service]), ..ParsedCommand::default() }
     }
 
-    fn is(&self, change: Change) -> bool {
+    fn is(&self, change: HostChange) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.contains(&change))
     }
 
-    fn only(&self, allowed: &[Change]) -> bool {
+    fn only(&self, allowed: &[HostChange]) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.iter().all(|change| allowed.contains(change)))
     }
 
-    fn does_to(&self, change: Change, subject: Option<&str>) -> Answer {
+    fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
         let own = match &self.changes {
-            Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Answer::Yes,
-            Some(_) if change == Change::Swap && self.may_change_swap() => Answer::Yes,
-            None if subject.is_some() && is_named(subject, &self.names) => Answer::Unknown,
-            None if change == Change::Swap && self.may_change_swap() => Answer::Unknown,
-            Some(_) | None => Answer::No,
+            Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Certainty::Yes,
+            Some(_) if change == HostChange::Swap && self.may_change_swap() => Certainty::Yes,
+            None if subject.is_some() && is_named(subject, &self.names) => Certainty::Unknown,
+            None if change == HostChange::Swap && self.may_change_swap() => Certainty::Unknown,
+            Some(_) | None => Certainty::No,
         };
         let edits = self.edits.iter().filter(|edit| edit.change == change && is_named(subject, &edit.names));
-        edits.map(|edit| edit.answer).fold(own, Answer::max)
+        edits.map(|edit| edit.answer).fold(own, Certainty::max)
     }
 
     /// There are too many ways to turn swap off for a table, so any changing command counts that names it.
     fn may_change_swap(&self) -> bool {
         let is_about_swap =
             |word: &String| word.replace("swappiness", "").contains("swap") || word.contains("zram");
-        !self.only(&[Change::Content, Change::Harmless, Change::Other])
+        !self.only(&[HostChange::Content, HostChange::Harmless, HostChange::Other])
             && self.words.iter().chain(&self.names).any(is_about_swap)
     }
 
     /// Returns whether the command ends an earlier change, as `mount` ends `umount`.
-    fn reverts(&self, change: Change, subject: Option<&str>) -> bool {
+    fn reverts(&self, change: HostChange, subject: Option<&str>) -> bool {
         let opposite = [
-            (Change::Unmount, Change::Mount),
-            (Change::Stop, Change::Start),
-            (Change::Disable, Change::Enable),
+            (HostChange::Unmount, HostChange::Mount),
+            (HostChange::Stop, HostChange::Start),
+            (HostChange::Disable, HostChange::Enable),
         ];
-        let is_for_all = self.is(Change::Mount) && self.words.iter().any(|word| word == "-a");
+        let is_for_all = self.is(HostChange::Mount) && self.words.iter().any(|word| word == "-a");
         opposite.iter().any(|(first, second)| *first == change && self.is(*second))
             && (is_for_all || is_named(subject, &self.names))
     }

@@ -1,5 +1,5 @@
-use super::Answer::{No, Unknown, Yes};
-use super::Change::*;
+use super::Certainty::{No, Unknown, Yes};
+use super::HostChange::*;
 use super::*;
 
 #[test]
@@ -44,7 +44,7 @@ fn a_mention_is_not_an_intention() {
         ("kubeadm certs renew all", Certificates, None, Yes),
         ("echo kubeadm certs renew all", Certificates, None, No),
     ] {
-        assert_eq!(Effects::of_line(line).does_to(change, subject), answer, "{line}");
+        assert_eq!(HostEffects::of_line(line).does_to(change, subject), answer, "{line}");
     }
 }
 
@@ -70,7 +70,7 @@ fn any_unknown_binary_may_make_a_change() {
         ("curl -fsSLo /etc/apt/keyrings/a.gpg https://a.example", Repositories, Yes),
         ("cat /etc/apt/sources.list > /tmp/list", Repositories, No),
     ] {
-        assert_eq!(Effects::of_line(line).does(change), answer, "{line}");
+        assert_eq!(HostEffects::of_line(line).does(change), answer, "{line}");
     }
 }
 
@@ -90,7 +90,7 @@ fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
         "restart-my-app.sh",
         "restart-and-wait.sh",
     ] {
-        assert!(Effects::of_line(line).only_reload(), "{line}");
+        assert!(HostEffects::of_line(line).only_reload(), "{line}");
     }
     for line in [
         "rm -r /data && systemctl restart db",
@@ -106,13 +106,13 @@ fn a_command_is_repeated_only_if_each_part_reloads_or_checks() {
         "sed -i s/a/b/ /etc/a && systemctl restart app",
         "migrate # then restart",
     ] {
-        assert!(!Effects::of_line(line).only_reload(), "{line}");
+        assert!(!HostEffects::of_line(line).only_reload(), "{line}");
     }
 }
 
 #[test]
 fn each_write_to_an_unknown_path_has_a_bounded_number_of_edits() {
-    let effects = Effects::of_line(&"cat /etc/fstab /etc/apt/sources.list >> \"$LOG\"\n".repeat(1000));
+    let effects = HostEffects::of_line(&"cat /etc/fstab /etc/apt/sources.list >> \"$LOG\"\n".repeat(1000));
     assert!(effects.commands().iter().all(|command| command.edits.len() == 2));
     assert_eq!(effects.does_to(Repositories, None), Unknown);
 }
@@ -120,8 +120,8 @@ fn each_write_to_an_unknown_path_has_a_bounded_number_of_edits() {
 #[test]
 fn endless_nesting_ends() {
     let nested = |levels| format!("{}reboot now{}", "echo $(".repeat(levels), ")".repeat(levels));
-    assert_eq!(Effects::of_line(&nested(300)).does(Reboot), Yes);
-    assert!(!Effects::of_line(&nested(300)).is_too_deep());
-    assert!(Effects::of_line(&nested(1000)).is_too_deep());
-    assert!(Effects::of_line(r#"A='sh -c "$A"; sh -c "$A"'; sh -c "$A""#).is_too_deep());
+    assert_eq!(HostEffects::of_line(&nested(300)).does(Reboot), Yes);
+    assert!(!HostEffects::of_line(&nested(300)).is_too_deep());
+    assert!(HostEffects::of_line(&nested(1000)).is_too_deep());
+    assert!(HostEffects::of_line(r#"A='sh -c "$A"; sh -c "$A"'; sh -c "$A""#).is_too_deep());
 }

@@ -43,11 +43,11 @@ impl Expectation<'_> {
             let step = &steps[i];
             let cordons = service::kept_out(step).or(service::rotated_out(step)).is_some();
             let lane = self.plan.lane_of(step.scope);
-            let is_for_left_out_steps = cordons && lane.is_some_and(|lane| shortened.contains(&lane));
+            let is_for_excluded_steps = cordons && lane.is_some_and(|lane| shortened.contains(&lane));
             let is_result_used =
                 step.gives.is_some() && !self.plan.results_for_attachments.contains(&StepId(i as u32));
             purposes[i] =
-                is_result_used || (cordons && !is_ended[i]) || !(can_be_used || is_for_left_out_steps);
+                is_result_used || (cordons && !is_ended[i]) || !(can_be_used || is_for_excluded_steps);
             false
         });
         purposes

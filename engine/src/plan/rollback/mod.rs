@@ -44,7 +44,7 @@ impl RollbackStep {
 }
 
 /// How far a run has come. The scheduler answers from the journal, and a plan assumes that all its work succeeds.
-pub(crate) trait Progress {
+pub(crate) trait RunProgress {
     fn of_step(&self, id: StepId) -> StepProgress;
     /// Returns whether the run has stopped in the lane of a step, so that its node may be down.
     fn is_unfinished(&self, id: StepId) -> bool;
@@ -71,20 +71,20 @@ pub(crate) struct StepProgress {
 
 /// The facts about a plan that its rollbacks need. They are computed once.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Analysis {
+pub(crate) struct RollbackAnalysis {
     pairs: Pairs,
     commands: Commands,
     /// The restarts and handlers by [`Plan::owner`]. Those without a node have the empty name.
     restarts: HashMap<String, Vec<StepId>>,
 }
 
-impl Analysis {
-    pub(crate) fn of(plan: &Plan) -> Analysis {
+impl RollbackAnalysis {
+    pub(crate) fn of(plan: &Plan) -> RollbackAnalysis {
         let mut restarts: HashMap<String, Vec<StepId>> = HashMap::new();
         for id in plan.ids().filter(|id| !plan.step(*id).undo_after.is_empty()) {
             restarts.entry(plan.owner(id).unwrap_or_default().to_string()).or_default().push(id);
         }
-        Analysis { pairs: Pairs::of(plan), commands: Commands::of(plan), restarts }
+        RollbackAnalysis { pairs: Pairs::of(plan), commands: Commands::of(plan), restarts }
     }
 }
 
@@ -101,8 +101,8 @@ pub(crate) struct Undos {
 /// Plans a rollback.
 pub(crate) struct Planner<'a> {
     pub(crate) plan: &'a Plan,
-    pub(crate) analysis: &'a Analysis,
-    pub(crate) progress: &'a dyn Progress,
+    pub(crate) analysis: &'a RollbackAnalysis,
+    pub(crate) progress: &'a dyn RunProgress,
     /// The control plane nodes and the etcd hosts.
     pub(crate) servers: &'a HashSet<String>,
     /// The last lane of the node that is rolled back alone.

@@ -396,7 +396,7 @@ fn a_snapshot_after_which_the_playbook_changes_nothing_is_saved() {
 }
 
 #[test]
-fn a_run_for_one_worker_saves_nothing_for_the_nodes_that_are_left_out() {
+fn a_run_for_one_worker_saves_nothing_for_the_nodes_that_are_excluded() {
     let mut inventory = inventory(1, 2);
     inventory.only = vec!["w2".into()];
     let mut plan = plan(&upgrade(), &inventory);
@@ -528,7 +528,7 @@ fn a_stored_plan_without_kinds_gets_those_of_its_verbs() {
     }
     let old: Plan = serde_json::from_str(&text).unwrap();
     assert_eq!(old.steps, plan.steps);
-    assert_eq!(old.step(id(&old, "s/w1/drain")).kind, dsl::program::Kind::Drain);
+    assert_eq!(old.step(id(&old, "s/w1/drain")).kind, dsl::program::VerbKind::Drain);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use dsl::Checked;
+use dsl::CheckedProgram;
 use dsl::source::{LoadError, Loader};
 
 use super::inventory;
@@ -54,11 +54,11 @@ impl Loader for With<'_> {
     }
 }
 
-fn checked(more: &str) -> Checked {
+fn checked(more: &str) -> CheckedProgram {
     dsl::check("book.kup", &With(more), &["std/node", "std/run"])
 }
 
-fn plan(checked: &Checked) -> Option<String> {
+fn plan(checked: &CheckedProgram) -> Option<String> {
     let program = checked.program.as_ref()?;
     let values = ["v1.34.2".parse().map(dsl::value::Value::Version).ok()?];
     let inventory = inventory(2, 2);

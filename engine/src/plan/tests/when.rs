@@ -89,7 +89,7 @@ fn a_result_goes_through_the_parameter_of_a_task_and_into_an_undo() {
 }
 
 #[test]
-fn a_side_that_is_known_to_be_left_out_is_no_maybe() {
+fn a_side_that_is_known_to_be_excluded_is_no_maybe() {
     let no_gpu = || binary(Op::And, lit(Value::Bool(false)), wanted());
     let mut never = no_gpu();
     never.ty = Type::Bool;

@@ -22,9 +22,9 @@ impl Scheduler {
     /// Returns whether the plan wants a step, and neither a user nor a `when` has left it out.
     fn is_part_of_run(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
-        let is_left_out =
+        let is_excluded =
             self.state.step(id).skipped_by.is_some() || self.skipped_by_when(step.scope).is_some();
-        step.work.is_wanted() && !is_left_out
+        step.work.is_wanted() && !is_excluded
     }
 
     /// Returns whether a person has answered the question of a step for the earlier preparation that it repeats.
@@ -120,7 +120,7 @@ impl Scheduler {
     fn is_work_missing(&self, id: StepId) -> bool {
         let record = self.state.step(id);
         let has_ended = matches!(record.state, StepState::Done | StepState::Skipped);
-        let is_left_out = record.state == StepState::Skipped && record.skipped_by.is_some();
-        self.plan.step(id).work.is_wanted() && (!has_ended || is_left_out)
+        let is_excluded = record.state == StepState::Skipped && record.skipped_by.is_some();
+        self.plan.step(id).work.is_wanted() && (!has_ended || is_excluded)
     }
 }

@@ -3,11 +3,11 @@
 //! repeated before the next change.
 
 use super::hold::Hold;
-use crate::applications::NOT_RECOVERED;
 use crate::event::Event;
 use crate::plan::StepId;
 use crate::problem::Accepted;
 use crate::scheduler::{Scheduler, StepState};
+use crate::workloads::NOT_RECOVERED;
 
 /// The maximum age of a check's result when a change starts, in milliseconds.
 const MAX_AGE: u64 = 10 * 60 * 1000;

@@ -1,31 +1,31 @@
 //! A rollback uncordons a node only if it is healthy. Otherwise the pods of the next node would go there, and would not start.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 
 use crate::claim::Name;
 use crate::event::Event;
 use crate::plan::{Step, StepId, service};
 use crate::problem::{Class, Failure};
-use crate::scheduler::{Health, Scheduler};
+use crate::scheduler::{HealthCheck, Scheduler};
 
 /// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.
 pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
 
 impl Scheduler {
     /// Returns how the driver judges the node before it undoes a step, if this uncordons the node in a rollback.
-    pub(super) fn health_before_undo(&self, drain: StepId) -> Option<Health> {
+    pub(super) fn health_before_undo(&self, drain: StepId) -> Option<HealthCheck> {
         if !self.must_be_healthy(drain) {
             return None;
         }
 
         let node = service::kept_out(self.plan.step(drain))?;
         if let Some(test) = self.test_before_undo(node, drain) {
-            return Some(Health::Wait(test));
+            return Some(HealthCheck::Wait(test));
         }
         match self.state.suspects.cause(node) {
-            Some(cause) => Some(Health::Unknown(cause.to_string())),
-            None => self.wait_before_undo(drain).map(Health::Wait),
+            Some(cause) => Some(HealthCheck::Unknown(cause.to_string())),
+            None => self.wait_before_undo(drain).map(HealthCheck::Wait),
         }
     }
 
@@ -34,7 +34,7 @@ impl Scheduler {
         if !self.awaits_decision_on_undo(drain) {
             return None;
         }
-        let Health::Wait(check) = self.health_before_undo(drain)? else { return None };
+        let HealthCheck::Wait(check) = self.health_before_undo(drain)? else { return None };
         Some(check).filter(|check| self.state.step(*check).skipped_by.is_none())
     }
 
@@ -128,7 +128,7 @@ impl Scheduler {
                 return !plan.takes_out(*id) && !step.is_wait();
             }
             let is_shared =
-                plan.owner(*id).is_none() && (step.kind == Kind::Object || !step.undo_after.is_empty());
+                plan.owner(*id).is_none() && (step.kind == VerbKind::Object || !step.undo_after.is_empty());
             (is_on_node || is_shared) && plan.needs_replay(*id)
         };
         if !next.iter().any(may_repair) {
@@ -149,5 +149,5 @@ fn asks_for_health(step: &Step, node: &str) -> bool {
     // A wait with a command or a version can expect the very change that was undone.
     let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
     let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
-    step.kind == Kind::Wait && is_plain && follows_node
+    step.kind == VerbKind::Wait && is_plain && follows_node
 }

@@ -12,7 +12,7 @@ use dsl::value::Value;
 use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Fired, HookEnd, Outcome};
-use crate::plan::{Hook, Plan, ScopeId, ScopeKind, StepId, Vertex};
+use crate::plan::{Plan, PlanHook, ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::{Mode, Operation, Scheduler, StepState};
 
 /// An event as hooks see it.
@@ -89,7 +89,7 @@ impl Scheduler {
 
     /// Returns the trigger for an event of a stage or of a node that the run has not left out.
     fn scope_trigger(&self, when: HookEvent, scope: ScopeId) -> Option<Trigger> {
-        if self.state.scope(scope).left_out {
+        if self.state.scope(scope).excluded {
             return None;
         }
         Some(Trigger::of_scope(when, subject_of(&self.plan, scope)?, scope))
@@ -231,7 +231,7 @@ impl Scheduler {
     /// abort that the playbook wants.
     pub(super) fn awaits_failure_hooks(&self) -> bool {
         let can_prevent =
-            |hook: &Hook| hook.when == HookEvent::Failed && hook.can_stop(&self.reporting_scripts);
+            |hook: &PlanHook| hook.when == HookEvent::Failed && hook.can_stop(&self.reporting_scripts);
         self.follows_on_failure()
             && self.state.hooks.values().any(|open| can_prevent(&self.plan.hooks[open.fired.hook as usize]))
     }

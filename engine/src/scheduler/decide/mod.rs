@@ -1,14 +1,12 @@
 //! The policy of a run. Each decision is an event, and operations follow from events.
 
-mod ahead;
-mod applications;
 mod attached;
 mod attempt;
 mod checks;
 mod cleanup;
-mod culprits;
 mod deadlocks;
 mod deferred;
+mod download_ahead;
 mod drains;
 mod failures;
 mod gates;
@@ -19,26 +17,27 @@ mod last_checkpoint;
 mod laws;
 mod lifecycle;
 mod next;
+mod next_lane;
 mod node_rollback;
-mod operator;
 mod outage;
-mod outdated;
+mod outdated_steps;
 mod redo;
 mod restore;
 mod rollback_plan;
+mod root_causes;
 mod soak;
 mod step_rollback;
 mod stopping;
-mod turns;
 mod undo;
 mod unplanned;
+mod user_decisions;
+mod workloads;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
-pub(super) use self::ahead::{LaneSteps, lane_steps};
-use self::applications::Choices;
 pub use self::cleanup::CLEANUP_TIMEOUT;
 use self::deadlocks::Deadlocks;
+pub(super) use self::download_ahead::{LaneSteps, lane_steps};
 use self::drains::Drains;
 use self::failures::Finishing;
 pub(super) use self::gates::WindowState;
@@ -48,9 +47,10 @@ use self::hold::Parked;
 use self::last_checkpoint::LastCheckpoint;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
+use self::next_lane::LaneTurn;
 use self::restore::Restores;
-use self::turns::Turn;
 use self::undo::{OpenUndo, RollbackQueue};
+use self::workloads::Choices;
 use super::timers::Timers;
 use super::{Input, Mode, Scheduler};
 use crate::event::{Event, Outcome};
@@ -71,7 +71,7 @@ pub(super) struct ActiveRun {
     drains: Drains,
     deadlocks: Deadlocks,
     /// The questions about lanes that the run has asked since the last one of their `each` opened.
-    turns: BTreeMap<ScopeId, Turn>,
+    turns: BTreeMap<ScopeId, LaneTurn>,
     choices: Choices,
     last_checkpoint: LastCheckpoint,
     /// The `each` blocks for which the driver performs a part of the soak.
@@ -88,7 +88,7 @@ pub(super) struct ActiveRun {
     /// Whether this process has started to undo the add-on that goes back alone.
     has_undone_step: bool,
     restores: Restores,
-    /// The drains that the run has undone, or has tried to, because applications were down without their nodes.
+    /// The drains that the run has undone, or has tried to, because workloads were down without their nodes.
     returned: HashSet<StepId>,
     /// The checks that have got another attempt without a worker, each with this worker.
     checked_without: HashSet<(StepId, String)>,
@@ -109,7 +109,7 @@ impl Scheduler {
     /// Handles an input that arrived `now` milliseconds after the start of the run.
     pub fn handle(&mut self, now: u64, mut input: Input) {
         self.now = now;
-        self.identify_culprit(&mut input);
+        self.identify_root_cause(&mut input);
         match input {
             Input::StartRun { by, why } => self.start_run(by, why, None),
             Input::Continue { by } => self.continue_run(by),
@@ -154,7 +154,7 @@ impl Scheduler {
             Input::ClusterCompared(regression) => self.cluster_compared(regression),
             Input::Soaked(report) => self.soaked(*report),
             Input::Observed(event) => self.observed(*event),
-            Input::HarmSpent(reason) => self.harm_spent(reason),
+            Input::DowntimeSpent(reason) => self.downtime_spent(reason),
             Input::Window { window, open, until } => self.window_changed(window, open, until),
             // An answer that was not requested is ignored.
             Input::Approval { gate, .. } if !self.state.open_approvals.contains(&gate) => {}
@@ -167,7 +167,7 @@ impl Scheduler {
 
     /// Records an event and applies it. Vertices that it frees are queued.
     fn emit(&mut self, mut event: Event) {
-        self.complete_culprit(&mut event);
+        self.complete_root_cause(&mut event);
         self.revise_plan(&event);
         let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);

@@ -115,7 +115,7 @@ impl Scheduler {
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
         }
-        if let Some(reason) = self.why_left_out(id) {
+        if let Some(reason) = self.why_excluded(id) {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
 
@@ -142,7 +142,7 @@ impl Scheduler {
     }
 
     /// Returns why a step is skipped without a probe: because of a user, of a `when`, or of a point that does not occur.
-    fn why_left_out(&self, id: StepId) -> Option<String> {
+    fn why_excluded(&self, id: StepId) -> Option<String> {
         if let Some(reason) = &self.state.step(id).skipped_by {
             return Some(reason.clone());
         }

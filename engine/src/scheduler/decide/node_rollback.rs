@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 
 use super::lifecycle::AfterStop;
-use crate::claim::{Claim, Name};
+use crate::claim::{Name, PlanClaim};
 use crate::event::Event;
 use crate::plan::{ScopeId, StepId, Undo};
 use crate::scheduler::{Mode, Scheduler, StepState};
@@ -60,7 +60,8 @@ impl Scheduler {
             }
 
             let Some(node) = plan.node_of(plan.lane_or_stage(id)) else { continue };
-            let can_be_undone = self.end_of_way_back(id).is_none_or(|end| end < id) || self.can_undo(id);
+            let can_be_undone =
+                self.point_of_no_return_beside(id).is_none_or(|end| end < id) || self.can_undo(id);
             if can_be_undone && seen.insert(node) && self.can_roll_back_node(node) {
                 nodes.push(node);
             }
@@ -109,7 +110,7 @@ impl Scheduler {
         let last = self.last_change_of(node)?;
         let lane = Some(self.plan.lane_or_stage(last));
         let stays = |id: &StepId| *id < last && self.has_changed(*id) && self.why_kept(*id, lane).is_some();
-        self.end_of_way_back(last).or_else(|| self.changes_of(node).into_iter().rfind(stays))
+        self.point_of_no_return_beside(last).or_else(|| self.changes_of(node).into_iter().rfind(stays))
     }
 
     /// Returns why a change must stay. Outside of the `last` lane, only a node's own Kubernetes packages and their configuration
@@ -118,9 +119,9 @@ impl Scheduler {
         let plan = &self.plan;
         let step = plan.step(id);
         let lane = plan.lane_or_stage(id);
-        let installs = |it: &Claim| it.name == Name::Repository || it.parts().0.ends_with("_installed");
+        let installs = |it: &PlanClaim| it.name == Name::Repository || it.parts().0.ends_with("_installed");
         let mut claims = step.ensures.iter().chain(&step.follows);
-        let is_package = claims.any(installs) || step.arg(Role::Packages).is_some();
+        let is_package = claims.any(installs) || step.arg(ArgumentRole::Packages).is_some();
         let is_own = plan.node_of(lane).is_some_and(|node| plan.subject(id) == Some(node));
         let mut later = plan.ids().skip(id.0 as usize);
         let is_hop = |hop: StepId| Name::ApiServer.is_in(&plan.step(hop).ensures) && self.has_changed(hop);
@@ -138,8 +139,8 @@ impl Scheduler {
     }
 
     /// Returns the last change in the lane of a node that its rollback cannot undo.
-    pub fn end_of_way_back_of(&self, node: &str) -> Option<StepId> {
-        self.end_of_way_back(self.last_change_of(node)?)
+    pub fn point_of_no_return_of(&self, node: &str) -> Option<StepId> {
+        self.point_of_no_return_beside(self.last_change_of(node)?)
     }
 
     /// Returns the last step in the lanes of a node that has changed it, also if it was undone since.
@@ -162,7 +163,7 @@ impl Scheduler {
     }
 
     /// Returns the last change in the lane of a step that must stay: it has no undo, or other nodes have built on it.
-    fn end_of_way_back(&self, beside: StepId) -> Option<StepId> {
+    fn point_of_no_return_beside(&self, beside: StepId) -> Option<StepId> {
         let has_no_undo = |id: StepId| matches!(self.plan.step(id).undo, Undo::OneWay(_));
         let mut steps = self.plan.steps_beside(beside);
         steps.rfind(|id| self.has_changed(*id) && (has_no_undo(*id) || self.is_built_upon(*id)))
@@ -193,7 +194,7 @@ impl Scheduler {
             is_failed_wait || (self.can_undo(*id) && !self.state.is_needless_in_lane(plan, *id))
         };
         let mut steps: Vec<StepId> = plan.steps_beside(beside).filter(is_open).collect();
-        if let Some(end) = self.end_of_way_back(beside) {
+        if let Some(end) = self.point_of_no_return_beside(beside) {
             let lasts_beyond = |id: StepId| plan.attached_point(id).is_none_or(|point| point.end > end.0);
             steps.retain(|id| *id > end || (*id < end && plan.takes_out(*id) && lasts_beyond(*id)));
         }
@@ -261,7 +262,7 @@ impl Scheduler {
         !self.servers.contains(node)
             && !self.state.absent_nodes.contains(node)
             && !self.run.handled_workers.iter().any(|handled| handled == node)
-            && self.end_of_way_back_of(node).is_none()
+            && self.point_of_no_return_of(node).is_none()
             && self.last_change_of(node).is_some_and(|change| {
                 // A later upgrade of the control plane may depend on the worker's new version.
                 let mut later = self.plan.ids().filter(|id| *id > change && self.has_changed(*id));
@@ -313,7 +314,7 @@ impl Scheduler {
         // No undo can start any more, so the rollback of the node ends.
         let complete = self.undos_of_node(&node).is_empty();
         if complete {
-            self.set_pause_reason(match self.end_of_way_back_of(&node) {
+            self.set_pause_reason(match self.point_of_no_return_of(&node) {
                 Some(end) => {
                     format!("{node} was rolled back, except for `{}`", self.plan.step(end).short_text())
                 }

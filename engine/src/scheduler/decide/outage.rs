@@ -1,7 +1,7 @@
-//! An outage comes first. If applications are down because a node with a failure is cordoned, and pods work there, the run
+//! An outage comes first. If workloads are down because a node with a failure is cordoned, and pods work there, the run
 //! returns it to service before it pauses. A resumed run drains it again.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
 use crate::claim::Name;
 use crate::plan::{StepId, Undo, service};
@@ -9,9 +9,9 @@ use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::{Scheduler, StepState};
 
 impl Scheduler {
-    /// Returns the cordoned nodes whose drain has taken the pods of an application that has no ready pod now.
+    /// Returns the cordoned nodes whose drain has taken the pods of a workload that has no ready pod now.
     pub fn needed_nodes(&self) -> Vec<&str> {
-        let notes = &self.state.applications;
+        let notes = &self.state.workloads;
         let mut nodes = Vec::new();
         for (node, note) in &notes.nodes {
             let mut evicted = note.takes.keys().chain(notes.evicted_earlier.get(node).into_iter().flatten());
@@ -23,7 +23,7 @@ impl Scheduler {
         nodes
     }
 
-    /// Returns whether applications need a node that has failed its test, and pods work there.
+    /// Returns whether workloads need a node that has failed its test, and pods work there.
     pub(super) fn can_end_outage(&self, node: &str) -> bool {
         self.state.node_tests.pods_work.contains(node) && self.needed_nodes().contains(&node)
     }
@@ -110,7 +110,7 @@ impl Scheduler {
             return true;
         }
         // A restart or a wait that has failed says nothing about a node that was restored since.
-        if step.kind == Kind::Restart || step.effect == Effect::Reads {
+        if step.kind == VerbKind::Restart || step.effect == Effect::Reads {
             let is_restored = |other: &StepId| {
                 let change = self.state.step(*other);
                 *other < id && change.state == StepState::Undone && change.ended_at >= record.ended_at

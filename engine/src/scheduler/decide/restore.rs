@@ -5,11 +5,11 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::lifecycle::AfterStop;
 use crate::claim::Name;
-use crate::law::{LiveCluster, Severity};
+use crate::law::{LiveCluster, ServerSeverity};
 use crate::plan::StepId;
 use crate::scheduler::{Operation, Scheduler, StepState};
 
@@ -53,7 +53,10 @@ impl Scheduler {
             self.run.restores.decided.insert(id);
             let step = self.plan.step(id);
             let may_be_lost = step.node.as_ref().is_some_and(|node| self.state.absent_nodes.contains(node));
-            if step.kind == Kind::Restart && self.state.step(id).state == StepState::Failed && !may_be_lost {
+            if step.kind == VerbKind::Restart
+                && self.state.step(id).state == StepState::Failed
+                && !may_be_lost
+            {
                 self.run.restores.next = self.restoring_undos(id);
             } else if self.guard.is_some() {
                 self.run.restores.asked = Some(id);
@@ -115,10 +118,10 @@ impl Scheduler {
             return None;
         }
 
-        if step.kind == Kind::Restart {
+        if step.kind == VerbKind::Restart {
             return if self.has_found_work(id) { Some(id) } else { None };
         }
-        if step.kind != Kind::Wait || state != StepState::Failed {
+        if step.kind != VerbKind::Wait || state != StepState::Failed {
             return None;
         }
         self.restart_before(id)
@@ -134,10 +137,10 @@ impl Scheduler {
             *other < id
                 && has_run
                 && earlier.node == step.node
-                && matches!(earlier.kind, Kind::Restart | Kind::Wait)
+                && matches!(earlier.kind, VerbKind::Restart | VerbKind::Wait)
         };
         let last = plan.steps_beside(id).rfind(is_restart_or_wait)?;
-        if plan.step(last).kind == Kind::Restart { Some(last) } else { None }
+        if plan.step(last).kind == VerbKind::Restart { Some(last) } else { None }
     }
 
     /// Returns whether the next state of the cluster decides about a restore.
@@ -151,8 +154,8 @@ impl Scheduler {
         let node = self.plan.step(id).node.as_deref().unwrap_or_default();
         let Some(problem) = cluster.and_then(|cluster| cluster.problem_of(node)) else { return };
 
-        let is_lost = problem.reason.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
-        if !is_lost && matches!(problem.severity, Severity::ApiServer | Severity::Member) {
+        let is_lost = problem.reason.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down);
+        if !is_lost && matches!(problem.severity, ServerSeverity::ApiServer | ServerSeverity::Member) {
             self.run.restores.next = self.restoring_undos(id);
         }
     }

@@ -5,13 +5,13 @@ use std::collections::HashSet;
 use super::undo::RollbackQueue;
 use crate::event::Event;
 use crate::inventory::Inventory;
-use crate::law::{self, Severity};
-use crate::plan::rollback::{Analysis, Planner, Progress, RollbackStep, StepProgress, Undos};
+use crate::law::{self, ServerSeverity};
+use crate::plan::rollback::{Planner, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos};
 use crate::plan::{ScopeId, StepId};
 use crate::problem::{Advice, Failure, Remedy};
 use crate::scheduler::{Scheduler, StepState};
 
-impl Progress for Scheduler {
+impl RunProgress for Scheduler {
     fn of_step(&self, id: StepId) -> StepProgress {
         let plan = &self.plan;
         let record = self.state.step(id);
@@ -26,7 +26,7 @@ impl Progress for Scheduler {
             is_skipped: !is_chosen || record.state == StepState::Skipped || record.skipped_by.is_some(),
             is_waived: record.undo_attempt > 0
                 && record.skipped_by.is_some()
-                && !self.state.scope(plan.lane_or_stage(id)).left_out,
+                && !self.state.scope(plan.lane_or_stage(id)).excluded,
         }
     }
 
@@ -67,7 +67,7 @@ impl Scheduler {
     }
 
     fn planner(&self, lane: Option<ScopeId>) -> Planner<'_> {
-        let analysis = self.analysis.get_or_init(|| Analysis::of(&self.plan));
+        let analysis = self.analysis.get_or_init(|| RollbackAnalysis::of(&self.plan));
         Planner { plan: &self.plan, analysis, progress: self, servers: &self.servers, lane }
     }
 
@@ -135,7 +135,7 @@ impl Scheduler {
         // Without the other server, etcd may have no quorum. Meanwhile the laws protect the servers that work.
         let is_on_broken_server = |id: &StepId| {
             let other = plan.owner(*id).filter(|other| Some(*other) != node);
-            other.is_some_and(|other| self.last_severity(other) > Some(Severity::Node))
+            other.is_some_and(|other| self.last_severity(other) > Some(ServerSeverity::Node))
         };
         let next = &self.run.rollback.next;
         if node.is_some_and(|node| self.servers.contains(node))

@@ -5,9 +5,9 @@ use indexmap::IndexSet;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{Gate, Lanes, ScopeId, StepId};
-use crate::problem::Culprit;
+use crate::problem::RootCause;
 use crate::scheduler::{Operation, Scheduler, StepState};
-use crate::soak::{Part, Phase, Report, Task};
+use crate::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
 
 impl Scheduler {
     /// Returns whether the run waits for a part of a soak.
@@ -30,7 +30,7 @@ impl Scheduler {
         true
     }
 
-    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<Task> {
+    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<SoakTask> {
         let plan = &self.plan;
         let record = self.state.scope(each);
         let soak = self.state.soaks.by_each.get(&each)?;
@@ -41,7 +41,7 @@ impl Scheduler {
         let is_over = (soak.has_passed && !must_choose) || self.state.approved.contains(&gate);
         let follows_canaries =
             record.lanes_counted == lanes.canary && record.lanes_opened == record.lanes_closed;
-        let is_watched = self.has_checkpoints && plan.applications.as_ref()?.watches_soak;
+        let is_watched = self.has_checkpoints && plan.workloads.as_ref()?.watches_soak;
         if !is_watched || !record.can_change || !follows_canaries || !is_wanted || is_over {
             return None;
         }
@@ -63,19 +63,19 @@ impl Scheduler {
 
         let part = if must_choose {
             let evicted = nodes.iter().filter_map(|node| self.state.soaks.evicted.get(node));
-            Part::Choose(evicted.flatten().cloned().collect())
+            SoakPart::Choose(evicted.flatten().cloned().collect())
         } else if soak.has_started {
             let rest = record.canaries_done.saturating_add(lanes.soak).saturating_sub(self.now);
-            Part::Watch { rest, tests }
+            SoakPart::Watch { rest, tests }
         } else {
-            Part::Start
+            SoakPart::Start
         };
         let pods = soak.pods.clone().unwrap_or_default();
-        Some(Task { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
+        Some(SoakTask { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
     }
 
     /// Handles a report about the running part of a soak.
-    pub(super) fn soaked(&mut self, mut report: Report) {
+    pub(super) fn soaked(&mut self, mut report: SoakReport) {
         let each = report.scope;
         if !self.is_going() || !self.run.soaking.contains(&each) {
             return;
@@ -83,15 +83,15 @@ impl Scheduler {
 
         if let (Some(step), Some(failure)) = (report.step, &mut report.failure) {
             self.identify_in_failure(step, failure, false);
-            failure.culprit.get_or_insert_with(|| Box::new(Culprit::cluster()));
+            failure.root_cause.get_or_insert_with(|| Box::new(RootCause::cluster()));
         }
         self.emit(Event::CanarySoak(Box::new(report.clone())));
         match report.phase {
-            Phase::Waiting => {}
-            Phase::Failed => {
+            SoakPhase::Waiting => {}
+            SoakPhase::Failed => {
                 self.stop("the canary soak".to_string(), String::new(), AfterStop::Pause(report.message))
             }
-            Phase::Moving | Phase::Started | Phase::Passed => {
+            SoakPhase::Moving | SoakPhase::Started | SoakPhase::Passed => {
                 self.run.soaking.remove(&each);
                 self.open_lanes(each);
             }

@@ -4,7 +4,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
 
 use super::attempt::timeout;
@@ -13,14 +13,14 @@ use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
 use crate::exceptions::KUP;
 use crate::law::{self, OutOfService};
-use crate::plan::rollback::Progress;
+use crate::plan::rollback::RunProgress;
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};
 use crate::problem::{Class, Failure};
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Health, Operation, Scheduler, StepState, UnfinishedWork};
+use crate::scheduler::{HealthCheck, Operation, Scheduler, StepState, UnfinishedWork};
 
 /// The steps of a rollback.
 #[derive(Clone, Debug, Default)]
@@ -87,8 +87,8 @@ impl Scheduler {
             return;
         }
 
-        let is_left_out = |id: &StepId| self.state.left_out_node(&self.plan, *id).is_some();
-        if self.run.rollback.not_undone.iter().all(is_left_out) {
+        let is_excluded = |id: &StepId| self.state.excluded_node(&self.plan, *id).is_some();
+        if self.run.rollback.not_undone.iter().all(is_excluded) {
             self.queue_next_round();
             if self.start_next_undo() {
                 return;
@@ -176,7 +176,7 @@ impl Scheduler {
         }
 
         // A failed undo on a node that is left out says nothing about other nodes.
-        let Some(node) = self.state.left_out_node(plan, failed) else { return true };
+        let Some(node) = self.state.excluded_node(plan, failed) else { return true };
 
         // Steps in the lane of a node can also be about this node, for example those that change a load balancer.
         let step = plan.step(earlier);
@@ -187,7 +187,7 @@ impl Scheduler {
     /// After a failed undo, removes the lanes from the rollback that would drain another node. The node of the failed undo
     /// can stay cordoned. If the same problem blocked all drains, the cluster would lose one node after the other.
     fn drain_no_other_node(&mut self, failed: StepId) {
-        if self.state.left_out_node(&self.plan, failed).is_some() {
+        if self.state.excluded_node(&self.plan, failed).is_some() {
             return;
         }
 
@@ -235,8 +235,8 @@ impl Scheduler {
     fn pauses_before_undo(&self, id: StepId) -> bool {
         let plan = &self.plan;
         let step = plan.step(id);
-        let is_for_node = step.kind == Kind::Command && step.node.is_none() && plan.owner(id).is_some();
-        let runs_command = step.undo_claims().any(|undo| undo.kind == Kind::Command);
+        let is_for_node = step.kind == VerbKind::Command && step.node.is_none() && plan.owner(id).is_some();
+        let runs_command = step.undo_claims().any(|undo| undo.kind == VerbKind::Command);
         is_for_node && runs_command && plan.needs_replay(id) && self.state.pauses_after(plan, id)
     }
 
@@ -309,7 +309,7 @@ impl Scheduler {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
             _ => step.timeout.saturating_add(self.rollout_timeout(id)),
         };
-        let awaits_health = matches!(self.health_before_undo(id), Some(Health::Wait(_)))
+        let awaits_health = matches!(self.health_before_undo(id), Some(HealthCheck::Wait(_)))
             || self.ends_restore(id)
             || self.must_settle(id);
         own.saturating_add(drain).saturating_add(if awaits_health { HEALTH_TIMEOUT } else { 0 })

@@ -109,10 +109,10 @@ impl Scheduler {
         let is_check =
             step.effect == Effect::Reads && step.gives.is_none() && self.plan.subject(id) == Some(node);
         let has_passed = record.passed && matches!(record.state, StepState::Done | StepState::Skipped);
-        let is_left_out = record.skipped_by.is_some()
+        let is_excluded = record.skipped_by.is_some()
             || matches!(step.work, Work::NotNeeded(_))
             || self.skipped_by_when(step.scope).is_some();
-        is_check && has_passed && !is_left_out
+        is_check && has_passed && !is_excluded
     }
 
     /// Returns a law that the plan breaks only with some unplanned work.

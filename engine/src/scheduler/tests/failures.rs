@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::plan::{Pool, Pools};
+use crate::plan::{LanePool, PoolLimits};
 
 /// Returns a plan that drains and uncordons four workers, two at a time.
 fn workers(on_failure: OnFailure) -> Plan {
@@ -54,8 +54,8 @@ fn an_abort_finishes_no_other_node() {
 fn a_failed_node_keeps_its_place_in_its_pool_and_other_pools_continue() {
     let mut plan = workers(OnFailure::Continue(1));
     let ScopeKind::Each(each) = &mut plan.scopes[1].kind else { unreachable!() };
-    let pool = |lanes: &[ScopeId]| Pool { name: String::new(), lanes: lanes.to_vec(), batches: vec![1] };
-    each.pools = Pools { all: each.lanes.chunks(2).map(pool).collect(), ..Pools::default() };
+    let pool = |lanes: &[ScopeId]| LanePool { name: String::new(), lanes: lanes.to_vec(), batches: vec![1] };
+    each.pools = PoolLimits { all: each.lanes.chunks(2).map(pool).collect(), ..PoolLimits::default() };
     let mut driver = after_a_failure(plan);
     for key in ["w3/drain", "w3/uncordon", "w4/drain", "w4/uncordon"] {
         driver.ok(key);

@@ -4,14 +4,14 @@ use dsl::program::{HookEvent, HookSubject};
 
 use super::*;
 use crate::event::{Fired, HookEnd, Outcome};
-use crate::plan::Hook;
+use crate::plan::PlanHook;
 use crate::scheduler::Mode;
 
 pub(super) fn with(hooks: &[(HookSubject, HookEvent)], elements: &[Element]) -> Arc<Plan> {
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), elements));
     for (on, when) in hooks {
         let text = format!("{on:?} {when:?}").to_lowercase();
-        plan.hooks.push(Hook { on: *on, when: *when, scope: None, text, steps: vec![undo_step()] });
+        plan.hooks.push(PlanHook { on: *on, when: *when, scope: None, text, steps: vec![undo_step()] });
     }
     Arc::new(plan)
 }

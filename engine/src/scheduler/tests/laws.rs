@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
-use crate::problem::{Awaited, Reason};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
+use crate::problem::{Awaited, WaitReason};
 
 /// Starts a run that enforces the laws.
 fn started(elements: &[Element]) -> TestDriver {
@@ -42,7 +42,7 @@ fn without(nodes: &[&str]) -> Option<LiveCluster> {
         version: None,
         problem: nodes
             .contains(&node)
-            .then(|| ServerProblem::new(Severity::Node, format!("{node} is not ready"))),
+            .then(|| ServerProblem::new(ServerSeverity::Node, format!("{node} is not ready"))),
     };
     let workers = nodes.iter().filter(|node| node.starts_with('w'));
     Some(LiveCluster {
@@ -455,7 +455,7 @@ fn a_node_that_is_in_service_again_needs_a_place_again() {
 }
 
 #[test]
-fn a_drain_that_was_left_out_is_repeated_only_if_the_node_was_drained_before_the_run() {
+fn a_drain_that_was_excluded_is_repeated_only_if_the_node_was_drained_before_the_run() {
     let [_, install, uncordon] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
         step.ensures = vec!["drained(w1)".into()];
@@ -625,7 +625,7 @@ fn after_a_failed_undo_the_nodes_that_are_out_of_service_are_still_returned() {
 }
 
 #[test]
-fn a_node_that_a_user_has_left_out_does_not_stop_the_rollback_of_the_others() {
+fn a_node_that_a_user_has_excluded_does_not_stop_the_rollback_of_the_others() {
     let mut driver = TestDriver::started(&upgrade_workers(&["w1", "w2"], 1));
     for key in ["first", "w1/drain", "w1/install", "w1/uncordon", "w1/label", "w2/drain"] {
         driver.ok(key);
@@ -647,7 +647,7 @@ fn a_node_that_a_user_has_left_out_does_not_stop_the_rollback_of_the_others() {
 }
 
 #[test]
-fn after_a_failed_undo_on_a_left_out_node_the_other_steps_of_its_lane_stay_done() {
+fn after_a_failed_undo_on_an_excluded_node_the_other_steps_of_its_lane_stay_done() {
     // For example, a load balancer must not send requests to a lost node again.
     let install = Element::Step("install", |step| step.node = Some("w1".to_string()));
     let lanes = vec![("w1".to_string(), vec![step("balancer"), install])];
@@ -699,7 +699,7 @@ fn a_node_that_a_rollback_drains_again_is_out_of_service_until_it_is_uncordoned(
     driver.put(roll_back());
     driver.back("w2/label");
     assert_eq!(out(&driver), [""; 0]);
-    let reason = Reason::from("another drain").awaiting(Awaited::AnotherDrain);
+    let reason = WaitReason::from("another drain").awaiting(Awaited::AnotherDrain);
     driver.put(Input::Waiting(driver.id("w2/install"), 1, reason));
     assert_eq!(out(&driver), ["w2"]);
 

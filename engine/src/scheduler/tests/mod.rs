@@ -250,7 +250,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             wrapped_lanes: Vec::new(),
             eaches_with_batch_setting: Vec::new(),
             reads_host_facts: false,
-            applications: None,
+            workloads: None,
             takes: Default::default(),
             attachments: Vec::new(),
             attached: Vec::new(),

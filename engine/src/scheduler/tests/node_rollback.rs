@@ -1,12 +1,12 @@
 //! One node goes back: because a user asks for it, or because its servers do not start.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::*;
 use crate::event::Outcome;
 use crate::inventory::{Inventory, Node};
-use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
-use crate::scheduler::{Health, Mode, StepState};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
+use crate::scheduler::{HealthCheck, Mode, StepState};
 
 /// Returns the lane of the node whose rollback is in progress at the end of a journal.
 fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
@@ -89,10 +89,10 @@ fn upgrade(on_failure: OnFailure) -> Arc<Plan> {
             "drain" => step.ensures = claim("drained"),
             "install" => step.ensures = claim("binaries"),
             "restart" => {
-                (step.kind, step.undo, step.follows) = (Kind::Restart, Undo::Nothing, claim("binaries"))
+                (step.kind, step.undo, step.follows) = (VerbKind::Restart, Undo::Nothing, claim("binaries"))
             }
             "wait" => {
-                (step.kind, step.effect) = (Kind::Wait, Effect::Reads);
+                (step.kind, step.effect) = (VerbKind::Wait, Effect::Reads);
                 (step.undo, step.follows) = (Undo::Nothing, claim("changed"));
             }
             "uncordon" => (step.undo, step.ends) = (Undo::Nothing, claim("drained")),
@@ -210,7 +210,7 @@ fn a_run_that_was_done_continues_without_a_node_that_went_back() {
 }
 
 #[test]
-fn a_node_that_was_left_out_stays_out_after_it_went_back() {
+fn a_node_that_was_excluded_stays_out_after_it_went_back() {
     let mut driver = failed_on_n2();
     driver.put(Input::ExcludeNode { node: "n2".into(), by: "ana".into(), why: String::new() });
     driver.put(resume());
@@ -239,7 +239,7 @@ fn a_node_that_is_not_healthy_stays_cordoned() {
     driver.back("n2/install");
     let wait = driver.id("n2/wait");
     assert!(
-        matches!(driver.operations[0], Operation::Undo { ref health, .. } if *health == Some(Health::Wait(wait)))
+        matches!(driver.operations[0], Operation::Undo { ref health, .. } if *health == Some(HealthCheck::Wait(wait)))
     );
 
     driver.answer("n2/drain", |s, a| Input::StaysCordoned(s, a, Failure::last("n2 is sick")));
@@ -281,7 +281,7 @@ fn on_servers(on_failure: OnFailure, next: &str) -> TestDriver {
 }
 
 /// Answers the question whether the first server works.
-fn answer_with(driver: &mut TestDriver, severity: Severity) {
+fn answer_with(driver: &mut TestDriver, severity: ServerSeverity) {
     assert_eq!(driver.asked(), ["ask servers"]);
     driver.operations.clear();
     let problem = Some(ServerProblem::new(severity, "n1 is broken"));
@@ -311,7 +311,7 @@ fn a_server_gets_its_old_program_before_the_run_stops() {
 
 #[test]
 fn a_failed_wait_restores_a_server_only_if_it_is_down() {
-    for (severity, undone) in [(Severity::Member, "n1/install"), (Severity::Node, "")] {
+    for (severity, undone) in [(ServerSeverity::Member, "n1/install"), (ServerSeverity::Node, "")] {
         let mut driver = on_servers(OnFailure::Pause(String::new()), "n1/wait");
         driver.scheduler.enforce_laws(&Inventory::default());
         driver.fail("n1/wait", Failure::last("not healthy"));
@@ -334,7 +334,7 @@ fn two_signals_during_a_restart_leave_no_server_stopped() {
     assert_eq!(driver.asked(), ["start n1/restart 1"]);
 
     driver.answer("n1/restart", |s, a| Input::Failed(s, a, Failure::unknown("the connection is lost")));
-    answer_with(&mut driver, Severity::Member);
+    answer_with(&mut driver, ServerSeverity::Member);
     assert_eq!(driver.undo_all(), "n1/install");
     assert!(
         driver.paused().ends_with("so the control plane components on n1 are running"),

@@ -131,7 +131,7 @@ fn a_retry_cancels_a_skip_that_was_not_carried_out() {
 }
 
 #[test]
-fn a_retry_does_not_bring_back_a_node_that_was_left_out() {
+fn a_retry_does_not_bring_back_a_node_that_was_excluded() {
     let on_w1 = Element::Step("a", |step| step.node = Some("w1".into()));
     let mut driver = TestDriver::started(&plan(pausing(), &[on_w1, step("b")]));
     driver.fail("a", Failure::last("broken"));
@@ -257,7 +257,7 @@ fn what_waits_for_its_next_attempt_in_a_failed_lane_and_is_waived_comes_to_its_e
 }
 
 #[test]
-fn what_was_to_be_done_on_a_node_that_is_gone_is_left_out_and_the_rest_goes_on() {
+fn what_was_to_be_done_on_a_node_that_is_gone_is_excluded_and_the_rest_goes_on() {
     let lanes = ["w1", "w2"].map(|n| (n.to_string(), vec![step("s"), step("t")])).to_vec();
     let mut plan = Arc::unwrap_or_clone(plan(pausing(), &[Element::Each(lanes, vec![1], 0, 0), step("end")]));
     for step in &mut plan.steps {

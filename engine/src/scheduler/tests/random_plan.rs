@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use super::*;
-use dsl::program::{HookEvent, HookSubject, Kind};
+use dsl::program::{HookEvent, HookSubject, VerbKind};
 
 use crate::plan::tests::dice::Dice;
-use crate::plan::{Gate, Hook};
+use crate::plan::{Gate, PlanHook};
 
 /// The names of the maintenance windows of a random plan.
 pub(super) const WINDOWS: [&str; 2] = ["by day", "at night"];
@@ -65,7 +65,13 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
     for _ in 0..if dice.chance(40) { 1 + dice.roll(4) } else { 0 } {
         let (_, on) = HookSubject::ALL[dice.roll(5) as usize];
         let (_, when) = HookEvent::ALL[dice.roll(4) as usize];
-        plan.hooks.push(Hook { on, when, scope: None, text: "something".into(), steps: vec![undo_step()] });
+        plan.hooks.push(PlanHook {
+            on,
+            when,
+            scope: None,
+            text: "something".into(),
+            steps: vec![undo_step()],
+        });
     }
     for id in plan.ids().filter(|_| dice.chance(4)) {
         plan.approvals.insert(Gate::Step(id), format!("step {}?", id.0));
@@ -90,16 +96,16 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
     Arc::new(plan)
 }
 
-/// Turns the last step of some lanes into a wait for applications.
+/// Turns the last step of some lanes into a wait for workloads.
 fn add_recoveries(plan: &mut Plan) {
-    plan.applications = Some(crate::applications::Settings::default());
+    plan.workloads = Some(crate::workloads::WorkloadSettings::default());
     for (lane, steps) in plan.scope_ids().zip(plan.step_ranges()).collect::<Vec<_>>() {
         let (Some(node), Some(last)) = (plan.node_of(lane).map(str::to_string), steps.last()) else {
             continue;
         };
         let step = &mut plan.steps[last as usize];
         if step.scope == lane && step.gives.is_none() && step.work == Work::Runs && !step.preflight {
-            (step.kind, step.effect, step.node) = (Kind::Recovery, Effect::Reads, Some(node));
+            (step.kind, step.effect, step.node) = (VerbKind::Recovery, Effect::Reads, Some(node));
         }
     }
 }

@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use super::random_plan::{WINDOWS, random_plan};
 use super::*;
 use crate::event::{HookEnd, Outcome};
-use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
 use crate::plan::Gate;
 use crate::plan::tests::dice::Dice;
 use crate::scheduler::{Mode, StepState};
@@ -135,7 +135,7 @@ impl World {
             },
             Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                 let is_start = matches!(operation, Operation::Start { .. });
-                if self.plan.step(step).kind == dsl::program::Kind::Recovery {
+                if self.plan.step(step).kind == dsl::program::VerbKind::Recovery {
                     self.send(Input::Waiting(step, attempt, "a pod is starting".into()));
                 }
                 // The failure may have happened before or after the change was made.
@@ -177,7 +177,7 @@ impl World {
     /// uncordoned. Sometimes the API does not answer.
     fn cluster(&mut self) -> Option<LiveCluster> {
         let problem = (!self.calm && self.dice.chance(25))
-            .then(|| ServerProblem::new(Severity::Node, "cp2 is not ready"));
+            .then(|| ServerProblem::new(ServerSeverity::Node, "cp2 is not ready"));
         let server = |node: &str, problem| LiveServer { node: node.to_string(), version: None, problem };
         let control_plane = vec![server("cp1", None), server("cp2", problem)];
         let schedulable =
@@ -324,7 +324,7 @@ impl World {
     }
 
     /// Returns whether a scope is skipped according to the journal.
-    fn is_left_out(&self, scope: ScopeId) -> bool {
+    fn is_excluded(&self, scope: ScopeId) -> bool {
         let out = |id: ScopeId| {
             let decided =
                 |e: &Event| matches!(e, Event::WhenDecided { scope, done: false, .. } if *scope == id);
@@ -335,7 +335,7 @@ impl World {
 
     fn check_window(&self, lane: ScopeId) {
         let Some(each) = self.plan.scope(lane).parent else { return };
-        if self.is_left_out(each) {
+        if self.is_excluded(each) {
             return;
         }
         let ScopeKind::Each(lanes) = &self.plan.scope(each).kind else { return };
@@ -485,7 +485,7 @@ impl World {
                 Outcome::Done => {
                     assert!(matches!(record.state, StepState::Done | StepState::Skipped));
                     let wanted = step.work.is_wanted() || step.was_done() || step.effect == Effect::Reads;
-                    let wanted = wanted && !self.is_left_out(step.scope);
+                    let wanted = wanted && !self.is_excluded(step.scope);
                     assert!(record.skipped_by.is_some() || self.done[id.0 as usize] == wanted);
                 }
                 Outcome::Compensated if step.undo == Undo::Itself && step.effect != Effect::Reads => {

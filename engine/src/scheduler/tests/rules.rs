@@ -5,7 +5,7 @@ use dsl::value::Value;
 
 use super::*;
 use crate::event::Outcome;
-use crate::scheduler::{Mode, Phase, StepState};
+use crate::scheduler::{AttemptPhase, Mode, StepState};
 
 fn pausing() -> OnFailure {
     OnFailure::Pause("look at it".into())
@@ -585,7 +585,7 @@ fn the_second_interrupt_cancels_what_is_not_long_and_the_third_leaves() {
     assert_eq!(driver.last(), &finished(Outcome::Paused));
     assert_eq!(driver.scheduler.poll_timeout(), None);
     let record = driver.scheduler.state().step(driver.id("b"));
-    assert_eq!((record.state, record.attempt), (StepState::Running { phase: Phase::Starting }, 1));
+    assert_eq!((record.state, record.attempt), (StepState::Running { phase: AttemptPhase::Starting }, 1));
 }
 
 #[test]
@@ -654,7 +654,7 @@ fn a_decision_is_on_disk_before_its_side_begins_and_a_resumed_run_keeps_it() {
 }
 
 #[test]
-fn lanes_of_a_side_that_is_left_out_wait_for_nobody() {
+fn lanes_of_a_side_that_is_excluded_wait_for_nobody() {
     let inner = Element::Each(lanes(&["w1", "w2", "w3"], &[step("a")]), vec![1], 1, 3_600_000);
     let plan = plan(pausing(), &[step("look"), Element::When(true, vec![inner])]);
     let mut driver = TestDriver::started(&plan);

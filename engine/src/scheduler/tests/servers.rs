@@ -1,10 +1,10 @@
 //! Before a step takes a control plane node or a member of etcd away, the run asks the others.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::*;
 use crate::inventory::{Inventory, Node};
-use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
+use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
 
 const SERVERS: [&str; 3] = ["cp1", "cp2", "cp3"];
 
@@ -28,7 +28,7 @@ fn reboot() -> Element {
 }
 
 fn command() -> Element {
-    Element::Step("work", |step| (step.kind, step.node) = (Kind::Command, Some("cp1".to_string())))
+    Element::Step("work", |step| (step.kind, step.node) = (VerbKind::Command, Some("cp1".to_string())))
 }
 
 fn stop_cp2() -> Element {
@@ -39,7 +39,7 @@ fn stop_cp2() -> Element {
 }
 
 /// Returns a cluster in which some servers have problems.
-fn with(problems: &[(&str, Severity)]) -> LiveCluster {
+fn with(problems: &[(&str, ServerSeverity)]) -> LiveCluster {
     let server = |node: &str| {
         let severity = problems.iter().find(|(name, _)| *name == node).map(|(_, severity)| *severity);
         let problem = severity.map(|severity| ServerProblem::new(severity, format!("{node} is broken")));
@@ -73,8 +73,8 @@ fn no_answer_means_no() {
     for element in [reboot, command] {
         assert!(starts(&[element()], Some(with(&[]))));
         assert!(!starts(&[element()], None));
-        assert!(!starts(&[element()], Some(with(&[("cp3", Severity::Unknown)]))));
-        assert!(!starts(&[element()], Some(with(&SERVERS.map(|node| (node, Severity::Unknown))))));
+        assert!(!starts(&[element()], Some(with(&[("cp3", ServerSeverity::Unknown)]))));
+        assert!(!starts(&[element()], Some(with(&SERVERS.map(|node| (node, ServerSeverity::Unknown))))));
     }
 }
 
@@ -84,7 +84,7 @@ fn the_servers_decide_while_the_api_does_not_answer() {
     assert!(starts(&[reboot()], silent(&[])));
     let mut driver = started(&[reboot()]);
     driver.start("work");
-    answer(&mut driver, "ask servers", silent(&[("cp3", Severity::Member)]));
+    answer(&mut driver, "ask servers", silent(&[("cp3", ServerSeverity::Member)]));
     driver.tick();
     answer(&mut driver, "ask servers", silent(&[]));
     assert_eq!(driver.asked(), ["probe work 1"]);
@@ -93,36 +93,36 @@ fn the_servers_decide_while_the_api_does_not_answer() {
 #[test]
 fn only_a_server_with_the_worst_problem_can_be_repaired() {
     for (own, other, expected) in [
-        (Severity::Member, Severity::Member, true),
-        (Severity::Member, Severity::Unknown, true),
-        (Severity::ApiServer, Severity::ApiServer, true),
-        (Severity::ApiServer, Severity::Node, true),
+        (ServerSeverity::Member, ServerSeverity::Member, true),
+        (ServerSeverity::Member, ServerSeverity::Unknown, true),
+        (ServerSeverity::ApiServer, ServerSeverity::ApiServer, true),
+        (ServerSeverity::ApiServer, ServerSeverity::Node, true),
         // Its own member still counts for the quorum.
-        (Severity::Node, Severity::Member, false),
-        (Severity::ApiServer, Severity::Member, false),
-        (Severity::ApiServer, Severity::Unknown, false),
-        (Severity::Etcd, Severity::Member, false),
-        (Severity::Etcd, Severity::Etcd, false),
+        (ServerSeverity::Node, ServerSeverity::Member, false),
+        (ServerSeverity::ApiServer, ServerSeverity::Member, false),
+        (ServerSeverity::ApiServer, ServerSeverity::Unknown, false),
+        (ServerSeverity::Etcd, ServerSeverity::Member, false),
+        (ServerSeverity::Etcd, ServerSeverity::Etcd, false),
     ] {
         let cluster = with(&[("cp1", own), ("cp3", other)]);
         assert_eq!(starts(&[reboot()], Some(cluster)), expected, "{own:?} and {other:?}");
     }
-    let alarm = with(&SERVERS.map(|node| (node, Severity::Etcd)));
+    let alarm = with(&SERVERS.map(|node| (node, ServerSeverity::Etcd)));
     assert!(starts(&[command()], Some(alarm)), "a command can repair etcd as a whole");
 }
 
 #[test]
 fn the_removal_of_a_member_waits_for_the_others() {
     let remove = || Element::Step("work", |step| step.ensures = vec!["left(cp1)".into()]);
-    assert!(!starts(&[remove()], Some(with(&[("cp3", Severity::Member)]))));
-    assert!(starts(&[remove()], Some(with(&[("cp1", Severity::Member)]))));
+    assert!(!starts(&[remove()], Some(with(&[("cp3", ServerSeverity::Member)]))));
+    assert!(starts(&[remove()], Some(with(&[("cp1", ServerSeverity::Member)]))));
 }
 
 #[test]
 fn a_server_that_the_plan_stops_counts_until_the_run_has_stopped_it() {
-    let broken = || Some(with(&[("cp2", Severity::Member)]));
+    let broken = || Some(with(&[("cp2", ServerSeverity::Member)]));
     assert!(!starts(&[reboot(), stop_cp2()], broken()));
-    let restore = Element::Step("restore", |step| step.kind = Kind::Restore);
+    let restore = Element::Step("restore", |step| step.kind = VerbKind::Restore);
     assert!(starts(&[reboot(), stop_cp2(), restore], broken()), "the restore repairs it");
     let mut driver = started(&[stop_cp2(), reboot()]);
     driver.start("stop");
@@ -152,7 +152,7 @@ fn a_verb_that_undoes_its_step_waits_for_the_others() {
     finish(&mut driver, "work");
     driver.now = 1000;
     driver.put(Input::Rollback { by: "ana".into(), why: String::new() });
-    answer(&mut driver, "ask servers", Some(with(&[("cp3", Severity::Member)])));
+    answer(&mut driver, "ask servers", Some(with(&[("cp3", ServerSeverity::Member)])));
     driver.tick();
     answer(&mut driver, "ask servers", Some(with(&[])));
     assert_eq!(driver.asked(), ["undo work 1"]);

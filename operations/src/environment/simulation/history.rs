@@ -22,8 +22,8 @@ use crate::environment::secrets;
 use crate::identity::lock_owner;
 use crate::options::sim::SIMULATION_FILE;
 use crate::record::run_record::RunRecord;
-use crate::record::turns::{self, Turn, name};
-use crate::{Context, Error, Exit, Notice, Result};
+use crate::record::simulation_turns::{self, SimulationTurn, name};
+use crate::{CommandContext, Error, Exit, Notice, Result};
 
 /// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
 const BETWEEN_RUNS: Duration = Duration::from_secs(300);
@@ -74,8 +74,8 @@ impl History {
         Error::of_file(Exit::Environment, verb, &self.first.path().join(SIMULATION_FILE), error)
     }
 
-    fn turns(&self) -> Result<Vec<Turn>> {
-        turns::read(&self.first).map_err(|e| self.error("read", &e))
+    fn turns(&self) -> Result<Vec<SimulationTurn>> {
+        simulation_turns::read(&self.first).map_err(|e| self.error("read", &e))
     }
 
     /// Notes that a run works on the cluster from now on. Returns its name on the nodes. The cluster must be locked.
@@ -88,7 +88,7 @@ impl History {
     }
 
     /// Notes that a person repairs a node now. The last run keeps the cluster, because it may be interrupted.
-    pub(super) fn repair(&self, cx: &Context, node: &str) -> Result<()> {
+    pub(super) fn repair(&self, cx: &CommandContext, node: &str) -> Result<()> {
         self.lock()?;
         let last = self.turns()?.pop().map_or_else(|| self.first.run().to_string(), |turn| turn.run);
         let saved = RunRecord::load(cx, other_run(&self.first, &last)?)?;
@@ -96,7 +96,7 @@ impl History {
     }
 
     fn add_turn(&self, saved: &RunRecord, repair: Option<String>) -> Result<()> {
-        let turn = Turn { run: saved.id().to_string(), from: saved.recorded.events.len(), repair };
+        let turn = SimulationTurn { run: saved.id().to_string(), from: saved.recorded.events.len(), repair };
         let file = File::options().append(true).open(self.first.path().join(SIMULATION_FILE));
         file.and_then(|mut file| file.write_all(format!("{}\n", serde_json::json!(turn)).as_bytes()))
             .map_err(|e| self.error("write", &e))
@@ -106,7 +106,7 @@ impl History {
     /// record if it has started before.
     pub(super) async fn rebuild(
         &self,
-        cx: &Context,
+        cx: &CommandContext,
         next: &Simulation,
         own: Option<&RunRecord>,
     ) -> Result<sim::Cluster> {
@@ -126,7 +126,7 @@ impl History {
             variant += 1;
         };
 
-        let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
+        let is_own = |turn: &SimulationTurn| own.is_some_and(|own| own.id() == turn.run);
         if !turns.last().is_some_and(is_own) {
             change_run(&cluster, (!turns.iter().any(is_own)).then_some(next)).await;
         }
@@ -139,8 +139,8 @@ impl History {
     /// instead of after it, and its rollout has stopped an old one. No wait can undo that.
     async fn repeat(
         &self,
-        cx: &Context,
-        turns: &[Turn],
+        cx: &CommandContext,
+        turns: &[SimulationTurn],
         own: Option<&RunRecord>,
         variant: u64,
     ) -> Result<Option<sim::Cluster>> {
@@ -150,7 +150,7 @@ impl History {
         }
 
         let mut is_last = variant == VARIANTS;
-        let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
+        let is_own = |turn: &SimulationTurn| own.is_some_and(|own| own.id() == turn.run);
         for (index, turn) in turns.iter().enumerate() {
             let saved = match own.filter(|_| is_own(turn)) {
                 Some(own) => own,
@@ -287,8 +287,8 @@ impl Replay<'_> {
         let earlier = &all[..self.from];
         let start = earlier.last().map_or(0, |(at, _)| *at);
         // Checks must still ignore the nodes that an earlier turn has left out.
-        let left_out = earlier.iter().filter(|(_, event)| matches!(event, Event::NodeLeftOut { .. }));
-        let events = left_out.chain(own).map(|(at, event)| (at.saturating_sub(start), event.clone()));
+        let excluded = earlier.iter().filter(|(_, event)| matches!(event, Event::NodeExcluded { .. }));
+        let events = excluded.chain(own).map(|(at, event)| (at.saturating_sub(start), event.clone()));
         Ok((earlier, events.collect()))
     }
 }

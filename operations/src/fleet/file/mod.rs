@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use dsl::eval::Data;
 use dsl::value::Version;
-use dsl::written::{Release, Written};
+use dsl::written::{WantedVersion, Written};
 use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -18,12 +18,12 @@ use toml::Spanned;
 
 use super::goals::{Drift, Goal};
 use super::progress::ClusterLine;
-use super::target::{Chosen, Open, Target, WindowText};
+use super::target::{Chosen, FleetTarget, Open, WindowText};
 use crate::escape::is_unsafe;
 use crate::files::loader;
 use crate::files::paths::{absolute, path_from, short};
 use crate::library::shipped;
-use crate::options::connection::Connection;
+use crate::options::connection::ConnectionSettings;
 use crate::options::run::is_extension_file;
 use crate::options::sim::with_path;
 use crate::options::{GlobalOptions, RunOptions};
@@ -57,7 +57,7 @@ pub struct Fleet {
     /// How the fleet runs on a management cluster. `None` if it runs on this machine.
     pub jobs: Option<Jobs>,
     /// The version at which the clusters stay. Without it, the playbook runs once on each cluster.
-    pub target: Option<Target>,
+    pub target: Option<FleetTarget>,
     playbook: PathBuf,
     /// The extensions of all clusters.
     with: Vec<PathBuf>,
@@ -74,7 +74,7 @@ pub struct Fleet {
 pub struct Wave {
     pub(crate) name: String,
     /// The clusters, in the order in which they start.
-    pub(crate) clusters: Vec<Cluster>,
+    pub(crate) clusters: Vec<FleetCluster>,
     /// How many clusters can be in the middle of their run.
     pub(crate) at_once: usize,
     /// How many clusters can fail before no other one starts.
@@ -91,13 +91,13 @@ pub struct Wave {
 
 /// A cluster of a fleet.
 #[derive(Clone, Debug, Default)]
-pub struct Cluster {
+pub struct FleetCluster {
     /// The name, which is unique in the fleet.
     pub(crate) name: String,
     /// The name of its wave.
     pub(crate) wave: String,
     /// How kup reaches it.
-    pub(crate) access: Access,
+    pub(crate) access: ClusterAccess,
     /// The findings of checks that a person has accepted for this cluster.
     pub(crate) accepted: Vec<Acceptance>,
     /// When its upgrade can begin.
@@ -113,7 +113,7 @@ pub struct Cluster {
 /// How kup reaches a cluster. Without any of this, it is the context with the name of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Access {
+pub(crate) struct ClusterAccess {
     kubeconfig: Option<PathBuf>,
     context: Option<String>,
     /// The value of `--ssh`.
@@ -124,10 +124,10 @@ pub(crate) struct Access {
     ssh_config: Option<PathBuf>,
     /// The shape of a simulated cluster, or a file with one.
     pub(crate) sim: Option<String>,
-    /// It is in the same table of the file, and moves to [`Cluster::window`].
+    /// It is in the same table of the file, and moves to [`FleetCluster::window`].
     #[serde(skip_serializing)]
     window: Option<WindowText>,
-    /// It moves to [`Cluster::with`] in the same way.
+    /// It moves to [`FleetCluster::with`] in the same way.
     #[serde(default, skip_serializing)]
     with: Vec<PathBuf>,
 }
@@ -173,7 +173,7 @@ struct File {
     playbook: Option<PathBuf>,
     #[serde(default)]
     with: Vec<PathBuf>,
-    target: Option<Spanned<Release>>,
+    target: Option<Spanned<WantedVersion>>,
     age: Option<Spanned<Written<Duration>>>,
     bad: Option<Spanned<Vec<Written<Version>>>>,
     releases: Option<Spanned<String>>,
@@ -185,7 +185,7 @@ struct File {
     #[serde(default)]
     wave: Vec<WaveTable>,
     #[serde(default)]
-    cluster: BTreeMap<Spanned<String>, Access>,
+    cluster: BTreeMap<Spanned<String>, ClusterAccess>,
     #[serde(default)]
     accept: Vec<Spanned<Acceptance>>,
     jobs: Option<Jobs>,
@@ -303,13 +303,13 @@ impl Fleet {
     }
 
     /// Reads and checks the playbook.
-    pub(super) fn compile(&self) -> Result<dsl::Checked> {
+    pub(super) fn compile(&self) -> Result<dsl::CheckedProgram> {
         let RunOptions { file, path, with, .. } = self.shared_args(&self.folder);
         compile::read(&file.unwrap_or_default(), &path, &with)
     }
 
     /// Returns the name of the run of a cluster. With a `target`, each version has its own run.
-    pub(crate) fn key(&self, cluster: &Cluster) -> String {
+    pub(crate) fn key(&self, cluster: &FleetCluster) -> String {
         let version = cluster.goal.as_ref().map_or(String::new(), |goal| format!("-{}", goal.version));
         format!("{}-{}{}", self.name, cluster.name, version.to_lowercase().replace(['.', '+'], "-"))
     }
@@ -330,12 +330,12 @@ impl Fleet {
     }
 
     /// Returns the part of the command for a cluster that cannot change after its run has begun.
-    pub(super) fn request_of(&self, cluster: &Cluster) -> String {
+    pub(super) fn request_of(&self, cluster: &FleetCluster) -> String {
         self.args_of(cluster, Path::new("")).words("run")
     }
 
     /// Returns the clusters of all waves.
-    pub fn clusters(&self) -> impl Iterator<Item = &Cluster> {
+    pub fn clusters(&self) -> impl Iterator<Item = &FleetCluster> {
         self.waves.iter().flat_map(|wave| &wave.clusters)
     }
 
@@ -355,7 +355,7 @@ impl Fleet {
     }
 
     /// Returns the cluster with this name.
-    pub fn cluster(&self, name: &str) -> Result<&Cluster> {
+    pub fn cluster(&self, name: &str) -> Result<&FleetCluster> {
         self.clusters().find(|cluster| cluster.name == name).ok_or_else(|| {
             let names = self.clusters().map(|cluster| cluster.name.as_str());
             let error = Error::usage(format!("`{}` has no cluster `{name}`", self.file.display()));
@@ -384,14 +384,14 @@ impl Fleet {
     }
 
     /// Returns the same as [`Fleet::shared_args`], with the extensions and the simulated shape of a cluster.
-    pub(super) fn args_of(&self, cluster: &Cluster, folder: &Path) -> RunOptions {
+    pub(super) fn args_of(&self, cluster: &FleetCluster, folder: &Path) -> RunOptions {
         let mut args = self.shared_args(folder);
         args.with.extend(extensions(&cluster.with, folder));
         RunOptions { sim: cluster.access.sim(folder), ssh: cluster.access.ssh.clone(), ..args }
     }
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].
-    pub(crate) fn run_args(&self, cluster: &Cluster) -> RunOptions {
+    pub(crate) fn run_args(&self, cluster: &FleetCluster) -> RunOptions {
         let today = jiff::Zoned::now().date();
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
         let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
@@ -406,11 +406,12 @@ impl Fleet {
     }
 
     /// Returns the global options of `kup run` for a cluster on this machine.
-    pub(crate) fn global(&self, cluster: &Cluster, global: &GlobalOptions) -> GlobalOptions {
+    pub(crate) fn global(&self, cluster: &FleetCluster, global: &GlobalOptions) -> GlobalOptions {
         if cluster.access.sim.is_some() {
             return GlobalOptions { state_dir: global.state_dir.clone(), ..GlobalOptions::default() };
         }
-        let Connection { kubeconfig, context, ssh_config, .. } = cluster.access.connection(&self.folder);
+        let ConnectionSettings { kubeconfig, context, ssh_config, .. } =
+            cluster.access.connection(&self.folder);
         let is_by_name = kubeconfig.is_none() && context.is_none();
         GlobalOptions {
             context: context.or_else(|| is_by_name.then(|| cluster.name.clone())),
@@ -421,12 +422,12 @@ impl Fleet {
     }
 
     /// Returns the command that shows the whole plan of a cluster, and why its run cannot begin.
-    pub(crate) fn plan_command(&self, cluster: &Cluster, global: &GlobalOptions) -> String {
+    pub(crate) fn plan_command(&self, cluster: &FleetCluster, global: &GlobalOptions) -> String {
         self.global(cluster, global).complete(&self.run_args(cluster).words("plan"))
     }
 
     /// Returns the command that begins or continues the run of a cluster on this machine.
-    pub fn command(&self, cluster: &Cluster, global: &GlobalOptions) -> String {
+    pub fn command(&self, cluster: &FleetCluster, global: &GlobalOptions) -> String {
         let words = self.run_args(cluster).words("run");
         let words = format!("{words} --key {} --yes", self.key(cluster));
         self.global(cluster, global).complete(&words)
@@ -445,7 +446,7 @@ impl Wave {
     }
 }
 
-impl Cluster {
+impl FleetCluster {
     /// Returns its state, if it needs no run or must not get one.
     pub(super) fn settled(&self) -> Option<&ClusterLine> {
         self.goal.as_ref()?.settled.as_ref()
@@ -457,11 +458,12 @@ impl Cluster {
     }
 }
 
-impl Access {
+impl ClusterAccess {
     /// Returns the keys that a values file also has. With `serde(flatten)`, errors would lose their line numbers.
-    fn connection(&self, folder: &Path) -> Connection {
-        let Access { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } = self.clone();
-        Connection { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
+    fn connection(&self, folder: &Path) -> ConnectionSettings {
+        let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } =
+            self.clone();
+        ConnectionSettings { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
     }
 
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.
@@ -527,8 +529,8 @@ impl File {
         };
         for (cluster, access) in &self.cluster {
             must_exist(cluster)?;
-            let Access { sim, window, with, .. } = access.clone();
-            if sim.is_some() && *access != (Access { sim, window, with, ..Access::default() }) {
+            let ClusterAccess { sim, window, with, .. } = access.clone();
+            if sim.is_some() && *access != (ClusterAccess { sim, window, with, ..ClusterAccess::default() }) {
                 let why = "combines `sim` with connection settings; a simulated cluster needs only `sim`";
                 return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
             }
@@ -559,7 +561,7 @@ impl File {
         }
     }
 
-    fn cluster(&self, name: &Spanned<String>, wave: &WaveTable) -> Cluster {
+    fn cluster(&self, name: &Spanned<String>, wave: &WaveTable) -> FleetCluster {
         let all = self.accept.iter().map(Spanned::get_ref);
         let accepted =
             all.filter(|one| one.clusters.is_empty() || one.clusters.contains(name)).cloned().collect();
@@ -569,7 +571,7 @@ impl File {
         let name = name.to_string();
         let wave = wave.name.to_string();
         let with = std::mem::take(&mut access.with);
-        Cluster { name, wave, access, accepted, window, with, ..Cluster::default() }
+        FleetCluster { name, wave, access, accepted, window, with, ..FleetCluster::default() }
     }
 }
 

@@ -4,14 +4,14 @@ use stdlib::release::patches::DEFAULT_AGE;
 use toml::Spanned;
 
 use super::{File, Mistake, mistake};
-use crate::fleet::target::{Open, Target};
+use crate::fleet::target::{FleetTarget, Open};
 
 /// With a `target`, a key also has the version, such as `-v1-36-12`. This much is left for the two names.
 const MAX_NAMES_WITH_TARGET: usize = 52;
 
 impl File {
     /// Returns the target of the fleet with this name, if the file has one.
-    pub(super) fn target(&self, fleet: &str) -> Result<Option<Target>, Mistake> {
+    pub(super) fn target(&self, fleet: &str) -> Result<Option<FleetTarget>, Mistake> {
         let Some(wanted) = &self.target else {
             let hint = "add `target = \"v1.36\"` above the waves, instead of `set.target`";
             let needs = |(field, at)| mistake(at, format!("{field} needs a `target`"), hint);
@@ -36,7 +36,7 @@ impl File {
             );
             return mistake(name.span().start, format!("`{name}` is too long for the fleet `{fleet}`"), hint);
         }
-        Ok(Some(Target {
+        Ok(Some(FleetTarget {
             wanted: wanted.get_ref().clone(),
             age: self.age.as_ref().map_or(DEFAULT_AGE, |age| age.get_ref().0),
             bad: self.bad.iter().flat_map(Spanned::get_ref).map(|version| version.0.clone()).collect(),

@@ -2,12 +2,12 @@
 
 use stdlib::drain_forecast::{Bypass, Impact};
 
-use crate::plan::reasons::{Reason, Topic};
+use crate::plan::reasons::{Topic, VerdictReason};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
 /// Returns a warning for each bypassed PDB.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
     let mut all = Vec::new();
     for Bypass { budget, operator, workloads } in &review.forecast.drains.bypassed {
         let mut text = "bypassed, so kup deletes its pods one at a time".to_string();
@@ -17,15 +17,15 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Reason> {
         if !workloads.is_empty() {
             text += &format!("; {}", first_of(&workloads.iter().map(cost).collect::<Vec<String>>()));
         }
-        all.push(Reason::new(Topic::Outage, format!("PDB {budget}"), text));
+        all.push(VerdictReason::new(Topic::Outage, format!("PDB {budget}"), text));
     }
     all
 }
 
-fn cost(Impact { application, before, lowest, node, until_back, .. }: &Impact) -> String {
+fn cost(Impact { workload, before, lowest, node, until_back, .. }: &Impact) -> String {
     let until = if *until_back { format!(" until {node} is back") } else { String::new() };
     match lowest {
-        0 => format!("{application} will be down{until}"),
-        _ => format!("{application} drops from {before} Ready pods to {lowest}{until}"),
+        0 => format!("{workload} will be down{until}"),
+        _ => format!("{workload} drops from {before} Ready pods to {lowest}{until}"),
     }
 }

@@ -1,12 +1,12 @@
 //! Describes the forecast of the drains: which nodes are slow or blocked, why, and what to change.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
-    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage,
+    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, ForecastShortage, Impact, PlanForecast,
     for_the_run, is_refusal, is_repair,
 };
 
@@ -14,11 +14,11 @@ use stdlib::checks::nameless;
 use stdlib::finding::{
     DISRUPTION_BUDGET, NO_OTHER_NODE, PREDICTED_PAUSE, SHARED_BUDGET, blocks_drains, is_about_budget,
 };
-use stdlib::preflight::of_plan::Found;
+use stdlib::preflight::of_plan::StepFinding;
 
 use super::in_place;
 use crate::plan::failed_checks::FailedChecks;
-use crate::plan::reasons::{Reason, Topic};
+use crate::plan::reasons::{Topic, VerdictReason};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
@@ -30,8 +30,8 @@ struct Group<'f> {
     budgets: IndexSet<&'f str>,
     fix: Advice,
     is_certain: bool,
-    /// The applications that are short of pods after the proposed change, each at its worst moment.
-    then: IndexMap<&'f str, &'f Shortage>,
+    /// The workloads that are short of pods after the proposed change, each at its worst moment.
+    then: IndexMap<&'f str, &'f ForecastShortage>,
 }
 
 impl Group<'_> {
@@ -50,10 +50,10 @@ impl Group<'_> {
 }
 
 /// Returns what else can disturb the drains, and what the forecast could not read.
-pub(super) fn other_findings(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn other_findings(review: &PlanReview) -> Vec<VerdictReason> {
     let PlanForecast { warnings, unknown, .. } = &review.forecast.drains;
-    let found = warnings.iter().map(|finding| Reason::of_finding(Topic::Drains, "drains", finding));
-    found.chain(unknown.iter().map(|why| Reason::new(Topic::Drains, "drain forecast", why))).collect()
+    let found = warnings.iter().map(|finding| VerdictReason::of_finding(Topic::Drains, "drains", finding));
+    found.chain(unknown.iter().map(|why| VerdictReason::new(Topic::Drains, "drain forecast", why))).collect()
 }
 
 /// Returns the advice for each cause at which the run must pause, or for which a check refuses it.
@@ -71,9 +71,13 @@ fn refused(review: &PlanReview) -> impl Iterator<Item = &Finding> {
 }
 
 /// Returns a finding for each cause that is certain to stop the run.
-pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &PlanForecast) -> Vec<Found> {
+pub(crate) fn certain_failures(
+    plan: &Plan,
+    inventory: &Inventory,
+    drains: &PlanForecast,
+) -> Vec<StepFinding> {
     let skips_budgets = plan.acceptance("check-disruption-budgets").is_some();
-    let has_check = plan.steps.iter().any(|step| step.kind == Kind::DrainCheck);
+    let has_check = plan.steps.iter().any(|step| step.kind == VerbKind::DrainCheck);
     if let Some(why) = &drains.failure
         && (has_check && !skips_budgets && !is_repair(plan, inventory))
         && let Some(step) = plan.ids().find(|id| plan.step(*id).drains() && plan.step(*id).changes())
@@ -82,7 +86,7 @@ pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &Plan
         finding.kind = "check-disruption-budgets".into();
         let hint =
             "try again, or check the PDBs yourself and add `--accept check-disruption-budgets --why \"...\"`";
-        return vec![Found { step, refuses: true, finding: finding.with_hint(hint) }];
+        return vec![StepFinding { step, refuses: true, finding: finding.with_hint(hint) }];
     }
 
     let is_accepted = |budget: &str| plan.acceptance(&NO_OTHER_NODE.at(budget, "").name()).is_some();
@@ -99,17 +103,19 @@ pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &Plan
             [budget] => DISRUPTION_BUDGET.at(budget, text),
             [budget, ..] => SHARED_BUDGET.at(budget.split('/').next().unwrap_or_default(), text),
         };
-        all.entry(finding.name()).or_insert(Found { step, refuses: true, finding });
+        all.entry(finding.name()).or_insert(StepFinding { step, refuses: true, finding });
     }
 
     // A check already shows the acceptances that it has used.
     all.retain(|name, _| !plan.acceptance(name).is_some_and(|accepted| accepted.found));
     let pauses = drains.dangers.iter().filter_map(|danger| Some((danger.stops?, of_danger(danger))));
-    all.into_values().chain(pauses.map(|(step, finding)| Found { step, refuses: true, finding })).collect()
+    all.into_values()
+        .chain(pauses.map(|(step, finding)| StepFinding { step, refuses: true, finding }))
+        .collect()
 }
 
-fn of_danger(Danger { application, text, fix, .. }: &Danger) -> Finding {
-    PREDICTED_PAUSE.at(application, format!("{application}: {text}")).with_hint(fix)
+fn of_danger(Danger { workload, text, fix, .. }: &Danger) -> Finding {
+    PREDICTED_PAUSE.at(workload, format!("{workload}: {text}")).with_hint(fix)
 }
 
 /// Gives each budget that a check refuses the advice of the forecast, which has tried it in the whole run.
@@ -144,11 +150,11 @@ pub(crate) fn advise_on_budgets(
 }
 
 /// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
-pub(super) fn blocked_drains(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn blocked_drains(review: &PlanReview) -> Vec<VerdictReason> {
     blocked(&review.forecast.drains, &review.failed.blockers)
 }
 
-fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reason> {
+fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<VerdictReason> {
     let has_refusal = forecast.losses.refusal().is_some();
     let provider = forecast.replacement.as_ref().and_then(|replacement| replacement.provider);
 
@@ -171,27 +177,28 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reaso
         };
         let text = format!("{result}: {text}: {}", first_of(&pods));
         all.push(
-            Reason::new(topic, format!("drain of {}", node_names(&group)), text).with_fix(group.advice()),
+            VerdictReason::new(topic, format!("drain of {}", node_names(&group)), text)
+                .with_fix(group.advice()),
         );
     }
     all
 }
 
 /// Returns a warning for each pause that is accepted, or only possible.
-pub(super) fn pauses(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn pauses(review: &PlanReview) -> Vec<VerdictReason> {
     let mut all = Vec::new();
     for danger in review.forecast.drains.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
         if refused(review).any(|finding| finding.text == of_danger(danger).text) {
             continue;
         }
         let topic = if danger.certain { Topic::Pause } else { Topic::PossiblePause };
-        all.push(Reason::new(topic, &danger.application, &danger.text).with_fix(&danger.fix));
+        all.push(VerdictReason::new(topic, &danger.workload, &danger.text).with_fix(&danger.fix));
     }
     all
 }
 
-/// Returns the applications with several replicas that lose all of them.
-pub(super) fn stopped_applications(review: &PlanReview) -> Vec<Reason> {
+/// Returns the workloads with several replicas that lose all of them.
+pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<VerdictReason> {
     let forecast = &review.forecast.drains;
     let fix = if forecast.replacement.is_some() {
         "add a PDB for each of them, or notify their owners"
@@ -202,16 +209,15 @@ pub(super) fn stopped_applications(review: &PlanReview) -> Vec<Reason> {
     };
     let fix =
         Advice::join(&[fix.into(), in_place::alternative(&review.plan, &review.session.inventory).into()]);
-    let stopped =
-        forecast.applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
+    let stopped = forecast.workloads.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
     let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
 
     let mut all = Vec::new();
     for (apps, verb) in [(certain, "will lose"), (possible, "may lose")] {
-        let names: Vec<String> = apps.iter().map(|app| app.application.clone()).collect();
+        let names: Vec<String> = apps.iter().map(|app| app.workload.clone()).collect();
         if !names.is_empty() {
             let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
-            all.push(Reason::new(Topic::Outage, "drains", text).with_fix(&fix));
+            all.push(VerdictReason::new(Topic::Outage, "drains", text).with_fix(&fix));
         }
     }
     all
@@ -223,12 +229,12 @@ pub fn slow_lines(forecast: &PlanForecast) -> Vec<String> {
     groups.iter().map(|((text, _), group)| format!("{}: {text}", node_names(group))).collect()
 }
 
-/// Returns the nodes that stay cordoned although some pods need them, each with these pods' applications and what to do.
-pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<Reason> {
+/// Returns the nodes that stay cordoned although some pods need them, each with these pods' workloads and what to do.
+pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<VerdictReason> {
     let drains = &review.forecast.drains.drains;
     let mut apps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
-        apps_of.entry(&short.cordoned).or_default().insert(short.application.clone());
+        apps_of.entry(&short.cordoned).or_default().insert(short.workload.clone());
     }
 
     let mut all = Vec::new();
@@ -238,7 +244,7 @@ pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<Reason> {
             "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {apps}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
-        all.push(Reason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
+        all.push(VerdictReason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
     }
     all
 }
@@ -268,7 +274,7 @@ fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &s
             group.nodes.insert(&drain.node);
             group.pods.extend(cause.pods.iter().map(String::as_str));
             for short in &cause.then {
-                let worst = group.then.entry(&short.application).or_insert(short);
+                let worst = group.then.entry(&short.workload).or_insert(short);
                 if short.ready < worst.ready {
                     *worst = short;
                 }
@@ -278,16 +284,16 @@ fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &s
     groups
 }
 
-/// Describes the applications that are short of pods after the proposed change, or returns `None` if there are none.
+/// Describes the workloads that are short of pods after the proposed change, or returns `None` if there are none.
 fn cost(group: &Group<'_>) -> Option<String> {
-    let describe = |short: &&Shortage| {
-        let Shortage { application, ready, wanted, why, cordoned, .. } = short;
+    let describe = |short: &&ForecastShortage| {
+        let ForecastShortage { workload, ready, wanted, why, cordoned, .. } = short;
         let until = match (why.as_str(), cordoned.as_str()) {
             ("", _) => "a replacement starts".to_string(),
             (_, "") => "the node is back".to_string(),
             (_, node) => format!("you uncordon {node}"),
         };
-        format!("{application} runs {ready} of {wanted} replicas until {until}")
+        format!("{workload} runs {ready} of {wanted} replicas until {until}")
     };
     let apps: Vec<String> = group.then.values().map(describe).collect();
     (!apps.is_empty()).then(|| first_of(&apps))
@@ -299,23 +305,29 @@ fn node_names(group: &Group<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stdlib::drain_forecast::Cause;
+    use stdlib::drain_forecast::DelayCause;
 
     use super::*;
 
-    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<Cause>) -> DrainForecast {
+    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<DelayCause>) -> DrainForecast {
         DrainForecast { node: node.to_string(), verdict, causes, ..DrainForecast::default() }
     }
 
-    fn cause(text: &str, pod: &str, fix: &str) -> Cause {
+    fn cause(text: &str, pod: &str, fix: &str) -> DelayCause {
         let fix = Advice::with_remedies(fix, vec![engine::problem::Remedy::Shell { command: fix.into() }]);
-        Cause { text: text.into(), pods: vec![pod.into()], fix, stops: Some(StepId(0)), ..Cause::default() }
+        DelayCause {
+            text: text.into(),
+            pods: vec![pod.into()],
+            fix,
+            stops: Some(StepId(0)),
+            ..DelayCause::default()
+        }
     }
 
     #[test]
     fn a_proposed_change_has_a_cost() {
-        let short = |ready, why: &str, cordoned: &str| Shortage {
-            application: "shop/web".to_string(),
+        let short = |ready, why: &str, cordoned: &str| ForecastShortage {
+            workload: "shop/web".to_string(),
             ready,
             wanted: 4,
             why: why.to_string(),
@@ -323,8 +335,8 @@ mod tests {
             lasts_ms: 0,
             cordoned: cordoned.to_string(),
         };
-        let forecast = |shortages: Vec<Shortage>| {
-            let blocked = |(index, short): (usize, Shortage)| {
+        let forecast = |shortages: Vec<ForecastShortage>| {
+            let blocked = |(index, short): (usize, ForecastShortage)| {
                 let mut cause = cause("budget shop/web allows 0 pods", "shop/web-1", "kubectl patch pdb web");
                 cause.then.push(short);
                 drain(&format!("w{index}"), DrainVerdict::Blocked, vec![cause])
@@ -361,6 +373,9 @@ mod tests {
             "drain of w2, w4: cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
              Fix: `kubectl patch pdb web`, and revert this after the run",
         ];
-        assert_eq!(blocked(&forecast, &[]).iter().map(Reason::line).collect::<Vec<String>>(), expected);
+        assert_eq!(
+            blocked(&forecast, &[]).iter().map(VerdictReason::line).collect::<Vec<String>>(),
+            expected
+        );
     }
 }

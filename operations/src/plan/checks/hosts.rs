@@ -1,25 +1,25 @@
 //! Warns of hosts that kup cannot reach, or does not know.
 
-use crate::plan::reasons::{Reason, Topic};
+use crate::plan::reasons::{Topic, VerdictReason};
 use crate::plan::review::PlanReview;
 
 /// Returns the nodes that do not answer, although the plan can run without them.
-pub(super) fn unreachable(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn unreachable(review: &PlanReview) -> Vec<VerdictReason> {
     let mut all = Vec::new();
     for lost in &review.lost {
         let text = format!("unreachable, but the plan does not need this node: {}", lost.reason);
-        all.push(Reason::new(Topic::Other, &lost.node, text));
+        all.push(VerdictReason::new(Topic::Other, &lost.node, text));
     }
     all
 }
 
-pub(super) fn hosts_file(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn hosts_file(review: &PlanReview) -> Vec<VerdictReason> {
     let warnings = review.session.inventory.warnings.iter();
-    warnings.map(|text| Reason::new(Topic::Other, "hosts file", text)).collect()
+    warnings.map(|text| VerdictReason::new(Topic::Other, "hosts file", text)).collect()
 }
 
 /// Returns the servers whose health kup cannot check before it takes another one out of service.
-pub(super) fn unasked_servers(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn unasked_servers(review: &PlanReview) -> Vec<VerdictReason> {
     let warnings = stdlib::unasked_servers(&review.plan, &review.session.inventory);
-    warnings.into_iter().map(|text| Reason::new(Topic::Other, "control plane", text)).collect()
+    warnings.into_iter().map(|text| VerdictReason::new(Topic::Other, "control plane", text)).collect()
 }

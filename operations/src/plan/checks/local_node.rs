@@ -4,14 +4,14 @@ use std::collections::HashSet;
 
 use engine::claim::Name;
 use engine::plan::Step;
-use engine::plan::effects::{Answer, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use runtime::local_files;
 
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Reason, Topic};
+use crate::plan::reasons::{Topic, VerdictReason};
 
 /// Warns if the plan can reboot the node that kup is running on.
-pub(crate) async fn warning(planned: &Planned) -> Option<Reason> {
+pub(crate) async fn warning(planned: &Planned) -> Option<VerdictReason> {
     // The drain moves kup's pod to another node, where the run continues.
     if runtime::pod::uid().is_some() {
         return None;
@@ -28,13 +28,14 @@ pub(crate) async fn warning(planned: &Planned) -> Option<Reason> {
         text += &format!(", and {node} stays cordoned");
     }
     let fix = format!("after the reboot, run `kup resume` on {node}; or start this run on another machine");
-    Some(Reason::new(topic, node, text).with_fix(fix))
+    Some(VerdictReason::new(topic, node, text).with_fix(fix))
 }
 
 /// Returns the steps that can reboot their node, including the user's commands.
 fn reboots(planned: &Planned) -> impl Iterator<Item = &Step> {
     planned.plan.steps.iter().filter(|step| step.changes()).filter(|step| {
         Name::Kernel.is_in(&step.ensures)
-            || local_files::effects(step, &planned.session.playbook_dir).does(Change::Reboot) == Answer::Yes
+            || local_files::effects(step, &planned.session.playbook_dir).does(HostChange::Reboot)
+                == Certainty::Yes
     })
 }

@@ -4,35 +4,35 @@
 //! read a node or the API, add a finding in `stdlib/src/preflight/of_plan/` instead. Duplicates are merged
 //! here.
 
+mod batch_size;
 mod bypass;
 pub(super) mod bypassed_steps;
 pub mod canary;
 mod commands;
+pub(crate) mod data_loss;
 pub mod drains;
-pub(super) mod gone;
+pub(super) mod duplicate_findings;
+pub(super) mod expired_kubelet;
 mod hosts;
 pub(super) mod in_place;
 pub(crate) mod local_node;
 mod logins;
-pub(crate) mod losses;
-pub(crate) mod only;
+pub(super) mod node_replace;
 mod outages;
-mod pace;
-pub(super) mod repeats;
 mod rollback;
+pub(crate) mod selected_nodes;
 pub mod snapshots;
 mod steps;
 pub(crate) mod stopped_runs;
-pub(super) mod symptoms;
 mod upgrade;
 pub(super) mod urls;
 
-use self::repeats::Reported;
-use super::reasons::{Reason, ranked};
+use self::duplicate_findings::Reported;
+use super::reasons::{VerdictReason, ranked};
 use super::review::PlanReview;
 
 /// Each source of warnings. If two report the same finding, the earlier one keeps it.
-const WARNINGS: &[fn(&PlanReview) -> Vec<Reason>] = &[
+const WARNINGS: &[fn(&PlanReview) -> Vec<VerdictReason>] = &[
     |review| review.early_warnings.clone(),
     steps::failing_now,
     steps::warnings_of_checks,
@@ -43,15 +43,15 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Reason>] = &[
     drains::blocked_drains,
     drains::pauses,
     bypass::warnings,
-    losses::warnings,
+    data_loss::warnings,
     drains::cordoned_nodes,
-    drains::stopped_applications,
+    drains::stopped_workloads,
     drains::other_findings,
     in_place::warning,
     canary::warnings,
-    pace::tight_window,
-    pace::small_batch,
-    gone::ready_node,
+    batch_size::tight_window,
+    batch_size::small_batch,
+    node_replace::ready_node,
     hosts::unreachable,
     hosts::hosts_file,
     hosts::unasked_servers,
@@ -65,7 +65,7 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Reason>] = &[
 ];
 
 /// Returns the blockers and the warnings of a plan, the most urgent one first.
-pub(super) fn all(review: &PlanReview) -> (Vec<Reason>, Vec<Reason>) {
+pub(super) fn all(review: &PlanReview) -> (Vec<VerdictReason>, Vec<VerdictReason>) {
     let blockers = steps::blockers(review);
     let mut reported = Reported::default();
     reported.add(blockers.iter().flat_map(|blocker| &blocker.findings));

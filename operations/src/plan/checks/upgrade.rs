@@ -4,18 +4,18 @@ use std::collections::HashSet;
 
 use engine::claim::Name;
 use engine::component::versioned;
-use engine::plan::effects::{Answer, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{self, Step};
 use indexmap::IndexSet;
 use runtime::local_files::effects;
 use stdlib::args::{KubeadmUpgradeArgs, VerbArgs};
 use stdlib::preflight::of_plan::rehearsal::restarts_kubelet;
 
-use crate::plan::reasons::{Reason, Topic};
+use crate::plan::reasons::{Topic, VerdictReason};
 use crate::plan::review::PlanReview;
 
 /// Warns of the nodes that kubeadm upgrades, but whose kubelet stays old. The packages do not restart it.
-pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn old_kubelets(review: &PlanReview) -> Vec<VerdictReason> {
     let PlanReview { plan, session, .. } = review;
     let is_old = |node: &str| {
         session
@@ -33,7 +33,8 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Reason> {
         if Name::KubeletInstalled.is_in(&step.ensures) {
             waiting.insert(node);
         }
-        if waiting.contains(node) || effects(step, &session.playbook_dir).does(Change::Packages) != Answer::No
+        if waiting.contains(node)
+            || effects(step, &session.playbook_dir).does(HostChange::Packages) != Certainty::No
         {
             installed.insert(node);
         }
@@ -51,7 +52,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Reason> {
                 plan::names(&Vec::from_iter(nodes))
             );
             all.push(
-                Reason::new(Topic::Check, "kubelet", text)
+                VerdictReason::new(Topic::Check, "kubelet", text)
                     .with_fix("the node needs `install kubelet`, and then `restart kubelet`"),
             );
         }
@@ -60,7 +61,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Reason> {
 }
 
 /// Warns if nothing checks the cluster before an upgrade. The checks inside an upgrade task only cover its own steps.
-pub(super) fn no_preflight(review: &PlanReview) -> Vec<Reason> {
+pub(super) fn no_preflight(review: &PlanReview) -> Vec<VerdictReason> {
     let steps = &review.plan.steps;
     let is_upgrade = |step: &&Step| versioned(step).next().is_some() && !step.may_downgrade();
     let lines: HashSet<_> = steps.iter().filter(is_upgrade).map(|step| step.span).collect();
@@ -73,5 +74,5 @@ pub(super) fn no_preflight(review: &PlanReview) -> Vec<Reason> {
     let text =
         "this upgrade has no preflight check, so kup has not looked for removed APIs or unhealthy nodes";
     let fix = "begin with `stage preflight { check kubeadm upgrade to=target }`; `kup doc std/preflight` lists other checks";
-    vec![Reason::new(Topic::Check, "preflight", text).with_fix(fix)]
+    vec![VerdictReason::new(Topic::Check, "preflight", text).with_fix(fix)]
 }

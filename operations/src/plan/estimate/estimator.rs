@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId, Undo};
-use engine::problem::{Awaited, Reason};
+use engine::problem::{Awaited, WaitReason};
 use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use stdlib::drain_forecast::{Pace, Seen, Timeline};
@@ -50,7 +50,7 @@ pub struct Estimate {
     pub(crate) for_pods: u64,
     /// How long each step waits for pods.
     pub(crate) delays: Vec<(StepId, u64)>,
-    /// The effects on the applications, if the estimate has their pods.
+    /// The effects on the workloads, if the estimate has their pods.
     pub(crate) seen: Option<Seen>,
     /// The number of steps that run.
     steps: usize,
@@ -93,7 +93,8 @@ impl Estimate {
 
 /// Returns whether [`ALLOWANCE`] is a usual limit for a step. A command can take any time.
 fn is_short(step: &Step) -> bool {
-    !matches!(step.kind, Kind::Command | Kind::Query) && (step.prepares || step.effect == Effect::Reads)
+    !matches!(step.kind, VerbKind::Command | VerbKind::Query)
+        && (step.prepares || step.effect == Effect::Reads)
 }
 
 /// Everything that is needed to estimate a run.
@@ -247,7 +248,7 @@ impl Estimator<'_> {
             return;
         }
 
-        // The timeline predicts the wait for applications. Without one, the saved delays are used.
+        // The timeline predicts the wait for workloads. Without one, the saved delays are used.
         let is_held = self.timeline.as_mut().is_some_and(|timeline| timeline.begin(id, step));
         let delay = match &self.timeline {
             Some(timeline) => Some(timeline.wait_of(step)).filter(|time| *time > 0),
@@ -258,7 +259,7 @@ impl Estimator<'_> {
             course.inputs.push_back(Input::Waiting(
                 id,
                 attempt,
-                Reason::default().awaiting(Awaited::Applications),
+                WaitReason::default().awaiting(Awaited::Workloads),
             ));
         }
 
@@ -281,7 +282,7 @@ impl Estimator<'_> {
         course.estimate.steps += 1;
         course.estimate.unknown.extend(usual.is_none().then_some(id));
         let own = match usual {
-            Some(time) if step.kind == Kind::Soak => time,
+            Some(time) if step.kind == VerbKind::Soak => time,
             Some(time) if self.pace == Pace::Slow && step.only_downloads() => {
                 self.pace.of_step(time).max(ALLOWANCE)
             }
@@ -293,7 +294,7 @@ impl Estimator<'_> {
         let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
         let gone = started.map_or(0, |started| self.now.saturating_sub(started));
         let end = course.now + (delay.unwrap_or(0) + own).saturating_sub(gone);
-        if step.kind != Kind::Soak {
+        if step.kind != VerbKind::Soak {
             course.works_until = course.works_until.max(course.now + own);
             course.awaits_until = course.awaits_until.max(end);
         }

@@ -6,14 +6,14 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
+use dsl::program::{ArgumentRole, Effect, Param, ParamRole, Program, TaskBody, VerbKind};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
-use engine::plan::effects::{Answer, Change, Effects};
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{self, Plan, Step};
 use engine::upgrade_path::ReleaseTable;
 use indexmap::IndexMap;
@@ -350,7 +350,7 @@ impl Versions {
         let control_plane = match upgrades.peek() {
             Some(_) => first_version(upgrades).map_or(older.clone(), |first| other_minor(&first, -1)),
             // The laws are stricter with an older control plane.
-            None if plan.steps.iter().any(|step| upgrades_by_command(step, &target) != Answer::No) => {
+            None if plan.steps.iter().any(|step| upgrades_by_command(step, &target) != Certainty::No) => {
                 older.clone()
             }
             None => target.clone(),
@@ -362,8 +362,9 @@ impl Versions {
 /// Returns whether a playbook installs the package of the kubelet, and nothing that leads to another minor version. Each minor
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
-    let installs =
-        |step: &Step| step.arg(Role::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures);
+    let installs = |step: &Step| {
+        step.arg(ArgumentRole::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures)
+    };
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
         Name::Repository.is_in(&step.ensures)
@@ -375,16 +376,16 @@ fn keeps_repository(plan: &Plan) -> bool {
 
 /// Returns whether a command or a script upgrades a control plane node. If kup does not know its programs, it may do so as
 /// soon as it is given the target version.
-fn upgrades_by_command(step: &Step, target: &Version) -> Answer {
+fn upgrades_by_command(step: &Step, target: &Version) -> Certainty {
     let is_on_server = step.node.as_ref().is_some_and(|node| node.starts_with(SERVER));
-    if step.kind != Kind::Command || !is_on_server {
-        return Answer::No;
+    if step.kind != VerbKind::Command || !is_on_server {
+        return Certainty::No;
     }
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
-    let mut given = step.args_with(Role::Command).chain(step.args_with(Role::Content));
+    let mut given = step.args_with(ArgumentRole::Command).chain(step.args_with(ArgumentRole::Content));
     let has_release = given.any(|value| value.to_string().contains(&release));
-    match Effects::of(step, None).does(Change::ControlPlane) {
-        Answer::Unknown if !has_release => Answer::No,
+    match HostEffects::of(step, None).does(HostChange::ControlPlane) {
+        Certainty::Unknown if !has_release => Certainty::No,
         answer => answer,
     }
 }
@@ -393,7 +394,7 @@ fn upgrades_by_command(step: &Step, target: &Version) -> Answer {
 fn assumption(plan: &Plan, versions: &Versions) -> Option<String> {
     let answers = plan.steps.iter().map(|step| (upgrades_by_command(step, &versions.target), step));
     let (answer, step) = answers.max_by_key(|(answer, _)| *answer)?;
-    let decides = answer == Answer::Unknown && !plan.steps.iter().any(upgrades_api_server);
+    let decides = answer == Certainty::Unknown && !plan.steps.iter().any(upgrades_api_server);
     decides.then(|| {
         format!("kup does not know what `{}` does, and assumes that it upgrades the control plane", step.text)
     })

@@ -165,7 +165,7 @@ impl Reviewed {
         self.others.as_ref()?;
         let of = |kind: Kind| self.sizes.get(&kind.name_of_others()).copied();
         match of(kind) {
-            // An application that had one replica can have several now.
+            // A workload that had one replica can have several now.
             None if kind == Kind::Short => of(Kind::OnlyPod).map(|_| u64::MAX),
             size => size,
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use stdlib::drain_forecast::{
-    Cluster, DangerKind, Decision, DrainVerdict, Impact, Loss, LossKind, PlanForecast,
+    DangerKind, DrainVerdict, ForecastCluster, Impact, Loss, LossDecision, LossKind, PlanForecast,
 };
 
 use super::MINUTE;
@@ -19,11 +19,11 @@ const LONG_WORK: Duration = Duration::from_secs(3600);
 /// The kind of a risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// An application with one replica stops. The size is in minutes.
+    /// A workload with one replica stops. The size is in minutes.
     OnlyPod,
-    /// An application with several replicas stops. The size is in minutes.
+    /// A workload with several replicas stops. The size is in minutes.
     AllPods,
-    /// An application loses more pods than in a rolling update. The size is in percent.
+    /// A workload loses more pods than in a rolling update. The size is in percent.
     Short,
     Data,
     /// A drain ends a Job that has run for long.
@@ -72,13 +72,13 @@ impl Risk {
         Risk { kind, subject: subject.to_string(), former: Vec::new(), size, allowed: size, text }
     }
 
-    /// Returns the risk for an application, unless it loses no more pods than in a rolling update.
+    /// Returns the risk for a workload, unless it loses no more pods than in a rolling update.
     fn of_impact(impact: &Impact) -> Option<Risk> {
-        let Impact { application, before, lowest, at_worst, ms, .. } = impact;
+        let Impact { workload, before, lowest, at_worst, ms, .. } = impact;
         if *lowest == 0 {
             let kind = if *before == 1 { Kind::OnlyPod } else { Kind::AllPods };
-            let text = format!("{application} has no ready pods for {}", about(*ms));
-            let risk = Risk::new(kind, application, ms.div_ceil(MINUTE), text);
+            let text = format!("{workload} has no ready pods for {}", about(*ms));
+            let risk = Risk::new(kind, workload, ms.div_ceil(MINUTE), text);
             // Chance decides how often a pod moves.
             return Some(Risk { allowed: 2 * risk.size, ..risk });
         }
@@ -86,28 +86,28 @@ impl Risk {
         // A review covers bad luck. But bad luck alone refuses no run, because it changes with each scaling.
         let allowed = lost_share(*before, *at_worst);
         let size = if *at_worst == 0 { allowed } else { lost_share(*before, *lowest) };
-        let text = format!("{application} may drop to {at_worst} of {before} ready replicas");
-        (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, application, size, text) })
+        let text = format!("{workload} may drop to {at_worst} of {before} ready replicas");
+        (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, workload, size, text) })
     }
 
     fn of_loss(loss: &Loss) -> Option<Risk> {
-        if !matches!(loss.decision, Decision::Allowed | Decision::Accepted) {
+        if !matches!(loss.decision, LossDecision::Allowed | LossDecision::Accepted) {
             return None;
         }
-        let application = &loss.application;
-        let text = format!("{application} loses data: {}", loss.details());
+        let workload = &loss.workload;
+        let text = format!("{workload} loses data: {}", loss.details());
         if !loss.ends_by_itself {
-            return Some(Risk::new(Kind::Data, application, 2, text));
+            return Some(Risk::new(Kind::Data, workload, 2, text));
         }
 
         let is_long = loss.kind != LossKind::EmptyDirs && loss.age.is_some_and(|age| age >= LONG_WORK);
         is_long.then(|| {
-            Risk::new(Kind::Work, application, 1, format!("{application} loses its work: {}", loss.details()))
+            Risk::new(Kind::Work, workload, 1, format!("{workload} loses its work: {}", loss.details()))
         })
     }
 
-    /// Adds the names that kup 0.4.0 had for its application.
-    pub(super) fn add_former_names(&mut self, cluster: &Cluster) {
+    /// Adds the names that kup 0.4.0 had for its workload.
+    pub(super) fn add_former_names(&mut self, cluster: &ForecastCluster) {
         self.former.extend(cluster.former_names(&self.subject).into_iter().map(str::to_string));
     }
 
@@ -136,7 +136,7 @@ impl Risk {
     }
 }
 
-/// Returns the percentage of its pods that an application loses, or 0 if a rolling update takes as many.
+/// Returns the percentage of its pods that a workload loses, or 0 if a rolling update takes as many.
 fn lost_share(before: usize, left: usize) -> u64 {
     let lost = before.saturating_sub(left);
     let percent = (lost * 100 / before.max(1)) as u64;
@@ -155,11 +155,11 @@ fn without_numbers(text: &str) -> String {
 
 /// Returns the risks of a forecast, each of them once.
 pub(super) fn risks(forecast: &PlanForecast) -> Vec<Risk> {
-    let mut all: Vec<Risk> = forecast.applications.iter().filter_map(Risk::of_impact).collect();
+    let mut all: Vec<Risk> = forecast.workloads.iter().filter_map(Risk::of_impact).collect();
     all.extend(forecast.losses.all().filter_map(Risk::of_loss));
     for danger in forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
-        let text = format!("{}: {}", danger.application, danger.text);
-        all.push(Risk::new(Kind::Pause, &danger.application, 1 + u64::from(danger.certain), text));
+        let text = format!("{}: {}", danger.workload, danger.text);
+        all.push(Risk::new(Kind::Pause, &danger.workload, 1 + u64::from(danger.certain), text));
     }
 
     let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);

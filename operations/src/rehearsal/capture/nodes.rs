@@ -6,7 +6,7 @@ use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 use sim::quantity::thousandths;
-use sim::{Components, EtcdHosts, EtcdPlace, Member, PackageManager, Pool, Provider, Shape};
+use sim::{Components, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Pool, Provider, Shape};
 
 use super::{Differences, Nodes};
 
@@ -168,7 +168,7 @@ fn downloaded(cluster: &Version, nodes: &[&Node], objects: &Nodes) -> Option<Str
 
 fn etcd(planes: &[&Node], servers: usize) -> EtcdPlace {
     if planes.iter().any(|node| node.etcd_service) {
-        EtcdPlace::ControlPlane(Member::Service)
+        EtcdPlace::ControlPlane(EtcdLayout::Service)
     } else if planes.iter().any(|node| node.etcd) || servers == 0 {
         EtcdPlace::default()
     } else {

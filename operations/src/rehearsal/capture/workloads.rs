@@ -198,18 +198,18 @@ fn full_name((namespace, name, _): &Key) -> String {
 
 /// Returns the workload that a pod belongs to, or `None` if the copy does not have it.
 fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
-    let owner = stdlib::workload::Workload::of(&pod.metadata);
+    let owner = stdlib::pod_owner::Workload::of(&pod.metadata);
     let kind = match owner.kind {
         "Pod" => WorkloadKind::Pod,
         "Deployment" | "Rollout" | "ReplicaSet" => WorkloadKind::Deployment,
         "StatefulSet" => WorkloadKind::StatefulSet,
         "DaemonSet" => WorkloadKind::DaemonSet,
         "Job" => {
-            differences.add("the copy omits Jobs", owner.application());
+            differences.add("the copy omits Jobs", owner.name_in_plan());
             return None;
         }
         _ => {
-            let name = format!("{} ({})", owner.application(), owner.kind);
+            let name = format!("{} ({})", owner.name_in_plan(), owner.kind);
             differences.add("these pods are managed by an operator, but by a StatefulSet in the copy", name);
             WorkloadKind::StatefulSet
         }

@@ -9,18 +9,18 @@ use crate::plan::offers;
 use crate::plan::params::Given;
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
-use crate::plan::verdict::Verdict;
+use crate::plan::verdict::PlanVerdict;
 use crate::rehearsal::Build;
 
 const NONSENSE: &str = "e.g. `--set batch=7`, or `kubectl delete pdb all` && `kup run std/release`";
 
-/// Returns a cluster with one application and a budget that does not release it.
+/// Returns a cluster with one workload and a budget that does not release it.
 macro_rules! with_budget {
-    ($application:literal) => {
+    ($workload:literal) => {
         concat!(
             "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 2 }]\n",
             "budget = [{ name = \"app\", min_available = 1 }]\nworkload = [{ name = \"app\", ",
-            $application,
+            $workload,
             " }]\n"
         )
     };
@@ -50,7 +50,7 @@ fn reword_plan(review: &mut PlanReview) {
 
 /// Returns the verdict, the command that kup proposes, and its questions.
 fn decisions(request: &RunRequest, review: &PlanReview) -> String {
-    let verdict = Verdict::of_plan(request, review, &GlobalOptions::default());
+    let verdict = PlanVerdict::of_plan(request, review, &GlobalOptions::default());
     let reasons = verdict.blockers.iter().chain(&verdict.warnings);
     let reasons = Vec::from_iter(reasons.map(|reason| (reason.topic, reason.fix.remedies())));
     let way_out = way_out(review, &RunOptions::default());

@@ -15,7 +15,7 @@ const NO_ROOM: &[FaultKind] = &[
     FaultKind::Cordoned,
 ];
 
-/// The faults after which some pods of an application may never be ready again.
+/// The faults after which some pods of a workload may never be ready again.
 const FEWER_PODS: &[FaultKind] = &[
     FaultKind::FullCluster,
     FaultKind::RemovedNode,

@@ -7,7 +7,7 @@ use engine::law::{Law, Violation};
 use engine::plan::StepId;
 use sim::Breach;
 
-use super::{Change, Witness, is_own};
+use super::{StartedChange, Witness, is_own};
 
 /// How many steps the schedule of a broken law shows.
 const MAX_SCHEDULE: usize = 4;
@@ -38,11 +38,11 @@ impl Witness {
     /// Returns a breach as the violation of a step, or `None` if the playbook allows it.
     fn violation(&self, breach: &Breach) -> Option<Violation> {
         let law = breach.law;
-        let step = |change: &Change| self.plan.step(change.step);
+        let step = |change: &StartedChange| self.plan.step(change.step);
 
         // The cause is the last change on the node before the breach, or else the last change anywhere.
         let before = &self.changes[..self.changes.partition_point(|change| change.at <= breach.at)];
-        let is_here = |change: &Change| step(change).node.as_ref() == Some(&breach.node);
+        let is_here = |change: &StartedChange| step(change).node.as_ref() == Some(&breach.node);
         let last = before.iter().rposition(is_here).or(before.len().checked_sub(1))?;
         let cause = before[last];
         let is_command = if cause.is_undo {
@@ -59,8 +59,8 @@ impl Witness {
             law => law,
         };
         // The law about drains is about one node, so only the changes on this node count for it.
-        let is_related = |change: &&Change| law != Law::DrainFirst || is_here(change);
-        let allows = |change: &Change| step(change).allows(law) || step(change).allows(implying_law);
+        let is_related = |change: &&StartedChange| law != Law::DrainFirst || is_here(change);
+        let allows = |change: &StartedChange| step(change).allows(law) || step(change).allows(implying_law);
         // With `batch=100%`, the user has said that kup's own verbs may take all workers out of service.
         if before.iter().filter(is_related).any(allows) || (law == Law::Budget && !is_command) {
             return None;
@@ -80,8 +80,8 @@ impl Witness {
     }
 
     /// Describes the last of some changes.
-    fn schedule<'c>(&self, changes: impl DoubleEndedIterator<Item = &'c Change>) -> Vec<String> {
-        let line = |change: &Change| {
+    fn schedule<'c>(&self, changes: impl DoubleEndedIterator<Item = &'c StartedChange>) -> Vec<String> {
+        let line = |change: &StartedChange| {
             let step = self.plan.step(change.step);
             let time = Value::Duration(change.at.as_secs() * 1000);
             let node = step.node.as_ref().map_or(String::new(), |node| format!("{node}: "));

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use super::Alertmanager;
 use crate::record::run_record::{RunRecord, millis};
 use crate::wording::utc_time;
-use crate::{Context, Notice};
+use crate::{CommandContext, Notice};
 
 /// How long a silence lasts if kup does not renew it.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -45,7 +45,7 @@ impl Silences {
         alertmanager: Alertmanager,
         run: &RunRecord,
         ports: &Ports,
-        cx: Context,
+        cx: CommandContext,
     ) -> Option<Silences> {
         let http = ports.http.clone()?;
         let clock = ports.clock.clone();
@@ -191,7 +191,7 @@ mod tests {
     use async_trait::async_trait;
     use dsl::value::Secret;
     use runtime::real::LocalSecrets;
-    use runtime::script::Answer;
+    use runtime::script::ScriptAnswer;
     use runtime::secret::Secrets;
 
     use super::*;
@@ -222,9 +222,9 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Fake {
-        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> Answer {
+        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> ScriptAnswer {
             if *self.is_down.lock().unwrap() {
-                return Answer { error: "Connection refused".to_string(), ..Answer::default() };
+                return ScriptAnswer { error: "Connection refused".to_string(), ..ScriptAnswer::default() };
             }
             let mut silences = self.silences.lock().unwrap();
             let (_, path) = url.split_once("http://a:9093/api/v2/").unwrap();
@@ -260,7 +260,7 @@ mod tests {
                 }
                 other => panic!("{other}"),
             };
-            Answer { status: 200, body: body.to_string(), ..Answer::default() }
+            ScriptAnswer { status: 200, body: body.to_string(), ..ScriptAnswer::default() }
         }
     }
 
@@ -286,8 +286,12 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Refusing {
-        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> Answer {
-            Answer { status: 401, body: format!("unknown: {}", headers[0].1), ..Answer::default() }
+        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> ScriptAnswer {
+            ScriptAnswer {
+                status: 401,
+                body: format!("unknown: {}", headers[0].1),
+                ..ScriptAnswer::default()
+            }
         }
     }
 

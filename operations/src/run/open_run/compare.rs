@@ -16,21 +16,21 @@ use crate::library::shipped;
 use crate::options::run::is_extension_file;
 use crate::options::stored::{has_other_hosts, load_run_options};
 use crate::plan::request::RunRequest;
-use crate::plan::{applications, logins};
+use crate::plan::{logins, workload_settings};
 use crate::playbook::compile::own_digest;
-use crate::record::new_settings::{Change, Refusal, change};
+use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
-use crate::record::stored_playbook::{self, Playbook};
+use crate::record::stored_playbook::{self, CheckedPlaybook};
 use crate::run::checkout::{Checkout, EDITED, content};
-use crate::run::decision::{Changes, must_be_excludable, must_keep_work};
+use crate::run::decision::{ResumeChanges, must_be_excludable, must_keep_work};
 
 /// The reason in the journal that distinguishes a repeated command from `kup resume --set`.
 const REPEATED: &str = "repeated command";
 
 /// Returns what a command changes in its run, or why it needs a new run.
-pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, String> {
+pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<ResumeChanges, String> {
     let args = &request.args;
-    let mut changes = Changes::default();
+    let mut changes = ResumeChanges::default();
     let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it started")?;
     let texts = changed_values(saved, &playbook, request, &mut changes.notes)?;
     if texts.contains_key("target") {
@@ -66,7 +66,7 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
         }
     }
 
-    let excluded = saved.left_out();
+    let excluded = saved.excluded();
     changes.without = inventory.select(&args.without);
     changes.without.retain(|node| !excluded.contains(node));
     for node in &changes.without {
@@ -87,18 +87,18 @@ pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, Strin
     let edited = edited.map(|(file, _)| format!("`{}` {EDITED}", file.display()));
     match change(saved, &playbook, &texts) {
         Ok(None) => {}
-        Ok(Some(Change { settings, plan })) => {
-            applications::check(&plan).map_err(|wrong| wrong.message)?;
+        Ok(Some(SettingsChange { settings, plan })) => {
+            workload_settings::check(&plan).map_err(|wrong| wrong.message)?;
             changes.settings = Some(Box::new(NewSettings { why: REPEATED.to_string(), ..settings }));
         }
-        Err(Refusal::NoEffect) if are_settings => {
+        Err(SettingsRefusal::NoEffect) if are_settings => {
             changes.notes.push(format!("no remaining step uses `{names}`"))
         }
-        Err(Refusal::NoEffect) => return Err(format!("it has a different value for `{names}`")),
-        Err(Refusal::OtherPlan(why)) => {
+        Err(SettingsRefusal::NoEffect) => return Err(format!("it has a different value for `{names}`")),
+        Err(SettingsRefusal::OtherPlan(why)) => {
             return Err(edited.unwrap_or(format!("`{names}` needs a new plan: {why}")));
         }
-        Err(Refusal::Params(wrong)) => return Err(wrong[0].message.clone()),
+        Err(SettingsRefusal::Params(wrong)) => return Err(wrong[0].message.clone()),
     }
     Ok(changes)
 }
@@ -142,7 +142,7 @@ fn root_text(playbook: &StoredPlaybook) -> Option<&str> {
 /// Returns the given values that the run does not have, as `kup resume --set` takes them.
 fn changed_values(
     saved: &RunRecord,
-    playbook: &Playbook,
+    playbook: &CheckedPlaybook,
     request: &RunRequest,
     notes: &mut Vec<String>,
 ) -> Result<IndexMap<String, String>, String> {

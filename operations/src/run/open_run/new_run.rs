@@ -16,7 +16,7 @@ use crate::record::later_runs::ChangingRun;
 use crate::record::remote_runs;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
-use crate::{Context, Error, Exit, Result};
+use crate::{CommandContext, Error, Exit, Result};
 
 /// Returns the options of a command together with those of the open run that it omits. Returns `None` if it omits none, or if
 /// it applies the playbook to other nodes, for which a value such as `gone=true` may be wrong.
@@ -83,7 +83,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
 /// or machine. `key` has the options that give the new run its key.
 #[runtime::boxed(?Send)]
 pub async fn check_new_plan(
-    cx: &Context,
+    cx: &CommandContext,
     args: &RunOptions,
     key: &str,
     review: &PlanReview,
@@ -119,7 +119,7 @@ pub async fn check_new_plan(
 }
 
 fn must_not_override(
-    cx: &Context,
+    cx: &CommandContext,
     saved: &RunRecord,
     args: &RunOptions,
     key: &str,
@@ -155,7 +155,7 @@ fn must_not_override(
     }
 
     // `--only` is how a user finishes an excluded node after its repair.
-    let mut excluded = saved.left_out();
+    let mut excluded = saved.excluded();
     excluded.retain(|node| changed.contains(&Some(node.as_str())) && !args.only.contains(node));
     if !excluded.is_empty() {
         lost.push(format!("its exclusion of {}", first_of(&excluded)));

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Instant;
 
+use engine::downtime::Downtime;
 use engine::event::{Event, Outcome};
-use engine::harm::Harm;
 use engine::law::OutOfService;
 use engine::plan::{Gate, Plan, StepId};
 use serde_json::{Value as Json, json};
@@ -40,7 +40,7 @@ pub(super) struct Metrics {
     /// The number of changes that are left on each node.
     nodes: BTreeMap<String, usize>,
     out_of_service: OutOfService,
-    harm: Harm,
+    downtime: Downtime,
     approvals: BTreeSet<Gate>,
     is_stopped: bool,
     is_aborted: bool,
@@ -81,7 +81,7 @@ impl Metrics {
     pub(super) fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.last = Some((at, Instant::now()));
         self.out_of_service.add(plan, at, event);
-        self.harm.add(at, event);
+        self.downtime.add(at, event);
 
         match event {
             Event::AttemptStarted { step, .. } => drop(self.started.entry(*step).or_insert(at)),
@@ -100,7 +100,7 @@ impl Metrics {
                 self.end(plan, at, *step);
             }
             Event::UndoDone { step } => self.count(plan, *step, false),
-            Event::NodeLeftOut { node, .. } => drop(self.nodes.remove(node)),
+            Event::NodeExcluded { node, .. } => drop(self.nodes.remove(node)),
             Event::ApprovalAsked { gate, .. } => drop(self.approvals.insert(*gate)),
             Event::ApprovalGiven { gate, .. } | Event::ApprovalRefused { gate, .. } => {
                 self.approvals.remove(gate);
@@ -152,7 +152,7 @@ impl Metrics {
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::Warned { .. }
-            | Event::ApplicationsNoted(_)
+            | Event::WorkloadsNoted(_)
             | Event::ClusterChecked(_)
             | Event::CanarySoak(_)
             | Event::NodeTested(_)
@@ -225,7 +225,7 @@ impl Metrics {
             out_of_service.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
         let mut failed = Vec::new();
         let mut not_measured = Vec::new();
-        for (name, outages) in self.harm.outages() {
+        for (name, outages) in self.downtime.outages() {
             let address = [attribute("kup.address", name)];
             // An address that was not measured has no value, because 0 would say that it has not failed.
             if outages.measured > 0 {
@@ -233,7 +233,7 @@ impl Metrics {
             }
             not_measured.push(seconds(outages.not_measured, &address));
         }
-        let lowest = self.harm.lowest().into_iter().map(|(name, lowest)| {
+        let lowest = self.downtime.lowest().into_iter().map(|(name, lowest)| {
             let mut point = point(&[attribute("kup.workload", name)]);
             point["asInt"] = lowest.ready.to_string().into();
             point

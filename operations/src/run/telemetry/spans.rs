@@ -185,7 +185,7 @@ impl Spans {
             | Event::StepSlow { .. }
             | Event::DrainGaveWay { .. }
             | Event::StepWaived { .. }
-            | Event::NodeLeftOut { .. }
+            | Event::NodeExcluded { .. }
             | Event::RetryAsked { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
@@ -198,7 +198,7 @@ impl Spans {
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::Warned { .. }
-            | Event::ApplicationsNoted(_)
+            | Event::WorkloadsNoted(_)
             | Event::ClusterChecked(_)
             | Event::CanarySoak(_)
             | Event::NodeTested(_)

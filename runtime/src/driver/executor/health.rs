@@ -4,13 +4,13 @@ use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::law::{Severity, kept_out};
+use engine::law::{ServerSeverity, kept_out};
 use engine::plan::StepId;
-use engine::problem::{Class, Culprit, Failure, Reason};
-use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
+use engine::problem::{Class, Failure, RootCause, WaitReason};
+use engine::scheduler::{Call, HEALTH_TIMEOUT, HealthCheck, Input};
 
 use super::{Calls, Executor, Job, OnWait};
-use crate::action::Sources;
+use crate::action::StateSources;
 use crate::driver::within;
 use crate::failed_read::OrLog;
 
@@ -32,7 +32,7 @@ impl Executor {
         calls: Vec<Call>,
     ) -> Result<(), Failure> {
         let job = self.step(wait, attempt, calls)?;
-        let waiting = |reason: Reason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
+        let waiting = |reason: WaitReason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
         self.run_to_end(&job, &waiting).await.map(drop)
     }
 
@@ -47,14 +47,14 @@ impl Executor {
         &self,
         drain: StepId,
         attempt: u32,
-        health: Option<Health>,
+        health: Option<HealthCheck>,
         calls: &Calls,
     ) -> Result<(), Failure> {
         let node = kept_out(self.plan.step(drain)).unwrap_or_default();
         let wait = match health {
             None => return Ok(()),
-            Some(Health::Wait(wait)) => wait,
-            Some(Health::Unknown(cause)) => {
+            Some(HealthCheck::Wait(wait)) => wait,
+            Some(HealthCheck::Unknown(cause)) => {
                 // No wait can show this problem, so note it on the node for other runs. If the API does not answer, the failure
                 // below still keeps the cordon.
                 if let Some(quarantine) = &self.actions.quarantine {
@@ -64,7 +64,7 @@ impl Executor {
                 let hint = format!(
                     "kup cannot verify that the undo fixed this; check {node}, then retry the rollback to uncordon it"
                 );
-                return Err(failure.because(cause).with_hint(hint).blaming(Culprit::node(node).lasting()));
+                return Err(failure.because(cause).with_hint(hint).blaming(RootCause::node(node).lasting()));
             }
         };
 
@@ -74,7 +74,7 @@ impl Executor {
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
-        let shared_reason = Mutex::new(Reason::default());
+        let shared_reason = Mutex::new(WaitReason::default());
         let last_reason = || shared_reason.lock().unwrap_or_else(PoisonError::into_inner);
         let on_wait = |reason, _| *last_reason() = reason;
         let mut work = pin!(self.run_with_retries(&job, &on_wait));
@@ -90,12 +90,15 @@ impl Executor {
         let cause = match result {
             Some(Ok(())) => {
                 // An empty reason means that the wait is over.
-                self.send(Input::Waiting(drain, attempt, Reason::default()));
+                self.send(Input::Waiting(drain, attempt, WaitReason::default()));
                 return Ok(());
             }
             // A node test has its own hint, and findings that a user can accept.
             Some(Err(failure)) if step.tested_node().is_some() && !failure.findings.is_empty() => {
-                return Err(Failure { culprit: Some(Box::new(Culprit::node(node).lasting())), ..failure });
+                return Err(Failure {
+                    root_cause: Some(Box::new(RootCause::node(node).lasting())),
+                    ..failure
+                });
             }
             Some(Err(failure)) => failure.reason(),
             // The time is up.
@@ -103,9 +106,9 @@ impl Executor {
         };
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
         let failure = failure.because(cause).with_hint(format!("repair {node}, then retry the rollback"));
-        // The culprit shows later screens that the node still has its cordon, also if the API is away.
-        let of_a_node = failure.culprit.clone().filter(|culprit| culprit.as_node().is_some());
-        Err(Failure { culprit: of_a_node.or_else(|| Some(Box::new(Culprit::node(node)))), ..failure })
+        // The root cause shows later screens that the node still has its cordon, also if the API is away.
+        let of_a_node = failure.root_cause.clone().filter(|root_cause| root_cause.as_node().is_some());
+        Err(Failure { root_cause: of_a_node.or_else(|| Some(Box::new(RootCause::node(node)))), ..failure })
     }
 
     /// Repeats a wait until it has a result. The previous undo may have restarted the only API server, and a failed read says
@@ -127,9 +130,9 @@ impl Executor {
         let end = clock.now() + Duration::from_millis(HEALTH_TIMEOUT);
 
         // Without a cluster, kup cannot ask the servers.
-        while let Some(cluster) = self.live_cluster(Sources::Servers).await
+        while let Some(cluster) = self.live_cluster(StateSources::Servers).await
             && let Some(problem) = cluster.problem_of(node)
-            && problem.severity != Severity::Node
+            && problem.severity != ServerSeverity::Node
         {
             if clock.now() >= end {
                 let text = format!(

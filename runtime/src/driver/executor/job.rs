@@ -113,7 +113,7 @@ impl Executor {
             has_backups: self.has_backups,
             repairs_node,
             accepted,
-            applications: self.applications.clone(),
+            workloads: self.workloads.clone(),
             node_tests: self.node_tests.clone(),
         }
     }

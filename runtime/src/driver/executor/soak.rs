@@ -3,9 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 
 use engine::event::Event;
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use engine::scheduler::Input;
-use engine::soak::{Phase, Task};
+use engine::soak::{SoakPhase, SoakTask};
 
 use super::{Calls, Executor, guarded};
 use crate::driver::within;
@@ -16,18 +16,19 @@ const REMOVAL_TIMEOUT: u64 = 30_000;
 
 impl Executor {
     /// Performs a part of a soak, and sends its reports.
-    pub(super) async fn soak(&self, task: &Task, calls: Calls) {
+    pub(super) async fn soak(&self, task: &SoakTask, calls: Calls) {
         let cx = self.context(calls.unwrap_or_default().pop().unwrap_or_default(), 1, None, false);
-        let shown = Mutex::new(Reason::default());
-        let waiting = |reason: Reason| {
+        let shown = Mutex::new(WaitReason::default());
+        let waiting = |reason: WaitReason| {
             let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
             if *shown != reason {
-                self.send(Input::Soaked(Box::new(task.report(Phase::Waiting, reason.to_string()))));
+                self.send(Input::Soaked(Box::new(task.report(SoakPhase::Waiting, reason.to_string()))));
                 *shown = reason;
             }
         };
 
-        let mut report = task.report(Phase::Failed, "internal error: kup cannot test the canary".to_string());
+        let mut report =
+            task.report(SoakPhase::Failed, "internal error: kup cannot test the canary".to_string());
         if let Some(soaker) = &self.actions.soaker {
             let work = async {
                 report = guarded(soaker.perform(&cx, &self.plan, task, &waiting)).await?;

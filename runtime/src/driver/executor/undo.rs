@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::check::is_pending;
-use engine::problem::{Advice, Awaited, Reason, Remedy};
+use engine::problem::{Advice, Awaited, Remedy, WaitReason};
 
 use crate::action::Check;
 use engine::plan::{StepId, Undo, UndoStep};
@@ -37,7 +37,7 @@ impl Executor {
         while guarded(work.is_running(&cx)).await? {
             cx.ports.clock.sleep(Duration::from_secs(1)).await;
         }
-        self.send(Input::Waiting(step, undo, Reason::default()));
+        self.send(Input::Waiting(step, undo, WaitReason::default()));
         Ok(())
     }
 
@@ -56,7 +56,7 @@ impl Executor {
         let what = self.plan.step(step);
 
         // An empty reason means that the undo continues.
-        let continues = || self.send(Input::Waiting(step, attempt, Reason::default()));
+        let continues = || self.send(Input::Waiting(step, attempt, WaitReason::default()));
         if let Some(drain) = drain {
             self.drain_again(step, attempt, drain, calls.remove(0), is_drained).await?;
             continues();
@@ -111,10 +111,10 @@ impl Executor {
         call: Call,
         has_siblings: bool,
     ) -> Result<(), Failure> {
-        let waiting = |mut reason: Reason, _| {
+        let waiting = |mut reason: WaitReason, _| {
             // The event names only the step that is undone, so the reason says which step of the block waits.
             if has_siblings && !reason.is_empty() && reason.awaited.is_none() {
-                reason = Reason::from(format!("`{}`", undo.text)).because(reason);
+                reason = WaitReason::from(format!("`{}`", undo.text)).because(reason);
             }
             self.send(Input::Waiting(step, attempt, reason));
         };
@@ -126,10 +126,10 @@ impl Executor {
         let mut job = self.single(undo, call, attempt, context)?;
         if let Some(node) = undo.drained_node() {
             // A drain waits this long for the end of a pod that it must not evict. Only the scheduler times the drain itself,
-            // because waits for applications do not count.
+            // because waits for workloads do not count.
             job.cx.timeout = Duration::from_millis(limits.timeout.take().unwrap_or(undo.timeout));
 
-            // A drain first waits until the applications can spare the pods of its node.
+            // A drain first waits until the workloads can spare the pods of its node.
             let check = job.check().await?;
             let check =
                 self.await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO)).await?;
@@ -183,9 +183,9 @@ impl Executor {
             Ok(check @ Check::Needs { .. }) => {
                 // Report each wait of the drain as a wait of the step that needs it.
                 let why = format!("another drain, because {node} is no longer drained");
-                let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
+                let why = WaitReason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
-                let waiting = |cause: Reason| {
+                let waiting = |cause: WaitReason| {
                     let awaited = cause.awaited.unwrap_or(Awaited::AnotherDrain);
                     self.send(Input::Waiting(step, attempt, why.clone().because(cause).awaiting(awaited)));
                 };

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use super::format::digest;
 use super::{JournalError, RunDir, Store};
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::logs;
 use crate::port::api_message;
 
@@ -152,7 +152,7 @@ impl SecretsError {
 }
 
 /// Reports to the user why kup waits.
-pub type Report = Arc<dyn Fn(&str) + Send + Sync>;
+pub type WaitReport = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// The Secrets of one run.
 #[derive(Clone)]
@@ -181,7 +181,7 @@ struct Head {
 }
 
 /// A head as it was read.
-struct Found {
+struct StoredHead {
     version: String,
     head: Head,
     end: Vec<u8>,
@@ -230,7 +230,7 @@ struct Retries<'r> {
     limit: Duration,
     since: Instant,
     /// Reports a long interruption once.
-    report: Option<&'r Report>,
+    report: Option<&'r WaitReport>,
 }
 
 impl RunSecrets {
@@ -268,7 +268,7 @@ impl RunSecrets {
         files: &[u8],
         journal: &[u8],
         me: &str,
-        report: Report,
+        report: WaitReport,
     ) -> Result<Writer, SecretsError> {
         let mut retries = Retries::new(START_TIMEOUT, None);
         let mut names = Vec::new();
@@ -295,7 +295,7 @@ impl RunSecrets {
                 Ok(None) | Err(_) => retries.wait(&self.name(""), refusal, true).await?,
             }
         };
-        Ok(Writer::new(self.clone(), Found { version, head, end: journal.to_vec() }, report))
+        Ok(Writer::new(self.clone(), StoredHead { version, head, end: journal.to_vec() }, report))
     }
 
     /// Takes over the run, or returns `None` if it has not begun. Fails if another process works on it. `ended` is the name
@@ -304,14 +304,14 @@ impl RunSecrets {
         &self,
         me: &str,
         ended: &str,
-        report: Report,
+        report: WaitReport,
     ) -> Result<Option<(Writer, RunCopy)>, SecretsError> {
         let Some(found) = self.free(ended, &report).await? else { return Ok(None) };
         let copy = self.copy(&found).await?;
         // This makes the number of the writer higher than that of the last one, even if that one has written only once.
         let writes = found.head.writes + 1;
         let head = Head { writer: me.to_string(), writes, ..found.head };
-        let writer = Writer::new(self.clone(), Found { head, ..found }, report);
+        let writer = Writer::new(self.clone(), StoredHead { head, ..found }, report);
         match writer.write(START_TIMEOUT).await {
             Ok(()) => Ok(Some((writer, copy))),
             Err(SecretsError::TakenOver { writer, .. }) => Err(self.busy(writer)),
@@ -320,11 +320,11 @@ impl RunSecrets {
     }
 
     /// Waits until no process works on the run, and returns its head.
-    async fn free(&self, ended: &str, report: &Report) -> Result<Option<Found>, SecretsError> {
+    async fn free(&self, ended: &str, report: &WaitReport) -> Result<Option<StoredHead>, SecretsError> {
         let Some(mut found) = self.read_head().await? else { return Ok(None) };
         let begun = Instant::now();
         let mut since = Instant::now();
-        let is_free = |found: &Found| found.head.writer.is_empty() || found.head.writer == ended;
+        let is_free = |found: &StoredHead| found.head.writer.is_empty() || found.head.writer == ended;
         if !is_free(&found) {
             report(&format!("waiting for `{}` to release this run", found.head.writer));
         }
@@ -388,7 +388,7 @@ impl RunSecrets {
         found.map_err(|refusal| self.unavailable(name, refusal.reason))
     }
 
-    async fn read_head(&self) -> Result<Option<Found>, SecretsError> {
+    async fn read_head(&self) -> Result<Option<StoredHead>, SecretsError> {
         let Some(secret) = self.get("").await? else { return Ok(None) };
         let value =
             |name: &str| secret.data.as_ref().and_then(|data| data.get(name)).map(|value| &value.0[..]);
@@ -400,11 +400,11 @@ impl RunSecrets {
         }
         let head: Head = serde_json::from_value(head).map_err(unreadable)?;
         let end = self.unpack("", value("end").unwrap_or_default())?;
-        Ok(Some(Found { version: secret.metadata.resource_version.unwrap_or_default(), head, end }))
+        Ok(Some(StoredHead { version: secret.metadata.resource_version.unwrap_or_default(), head, end }))
     }
 
     /// Reads all parts of a run.
-    async fn copy(&self, found: &Found) -> Result<RunCopy, SecretsError> {
+    async fn copy(&self, found: &StoredHead) -> Result<RunCopy, SecretsError> {
         let mut files = Vec::new();
         let mut journal = Vec::new();
         for name in &found.head.files {
@@ -545,7 +545,7 @@ async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result
 }
 
 impl<'r> Retries<'r> {
-    fn new(limit: Duration, report: Option<&'r Report>) -> Retries<'r> {
+    fn new(limit: Duration, report: Option<&'r WaitReport>) -> Retries<'r> {
         Retries { limit, since: Instant::now(), report }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kube::api::PostParams;
 use tokio::runtime::Handle;
 
-use super::{Found, HEARTBEAT, Report, Retries, RunSecrets, SecretsError, ask, seconds};
+use super::{HEARTBEAT, Retries, RunSecrets, SecretsError, StoredHead, WaitReport, ask, seconds};
 use crate::journal::Storage;
 
 /// The size from which the end of the journal becomes a part. Each write sends the packed end, so a higher value costs
@@ -29,12 +29,12 @@ pub struct Writer {
     /// The records that are not in the API yet.
     pending: Mutex<Vec<u8>>,
     state: tokio::sync::Mutex<State>,
-    report: Report,
+    report: WaitReport,
 }
 
 struct State {
     /// The head as this process has last written it, or wants to write it.
-    found: Found,
+    found: StoredHead,
     /// Whether a write has succeeded.
     has_written: bool,
     /// The reason why this process can no longer write.
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl Writer {
-    pub(super) fn new(secrets: RunSecrets, found: Found, report: Report) -> Writer {
+    pub(super) fn new(secrets: RunSecrets, found: StoredHead, report: WaitReport) -> Writer {
         let number = found.head.writes;
         let state = State { found, has_written: false, lost: None };
         Writer { secrets, number, pending: Mutex::default(), state: tokio::sync::Mutex::new(state), report }

@@ -14,7 +14,7 @@ use tokio::process::Command;
 
 use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 
 /// How long the content of a token file is used before the file is read again.
 const TOKEN_FILE_MAX_AGE: SignedDuration = SignedDuration::from_secs(60);

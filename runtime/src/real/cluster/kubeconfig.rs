@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 
 use super::{ConnectError, unusable};
 use crate::file;
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::yaml::{self, Dialect};
 
 /// The fields whose values must be texts, or lists of texts (client-go: tools/clientcmd/api/v1/types.go).

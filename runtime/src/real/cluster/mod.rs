@@ -2,11 +2,11 @@
 
 mod credential;
 mod kubeconfig;
-mod manners;
 mod oidc;
 mod renewal;
 mod server_certificate;
 mod starting_server;
+mod user_agent_and_throttling;
 
 #[cfg(test)]
 mod tests;
@@ -30,13 +30,13 @@ use tower_http::decompression::DecompressionLayer;
 
 use self::credential::{Credential, Identity, pem};
 use self::kubeconfig::{Kubeconfig, SelectedContext, optional, text};
-pub use self::manners::for_run;
 use self::renewal::RenewingClient;
-use super::http_client::connector::Connector;
+pub use self::user_agent_and_throttling::for_run;
+use super::http_client::connector::TlsConnector;
 use super::http_client::proxy;
 use super::with_causes;
 use crate::certificate;
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::port::{WITHOUT_API, api_message};
 
 /// The command line options that select the cluster.
@@ -50,7 +50,7 @@ pub struct Connect {
 
 /// A cluster, and a client for its API.
 #[derive(Clone)]
-pub struct Cluster {
+pub struct ClusterClient {
     /// The client. It reconnects automatically, and repeats only requests that had no effect.
     pub client: kube::Client,
     /// The address of the API.
@@ -147,7 +147,7 @@ fn other_cluster() -> ConnectError {
 
 /// Reads the kubeconfig and creates a client. This does not send a request to the API yet.
 #[crate::boxed]
-pub async fn connect(options: &Connect) -> Result<Cluster, ConnectError> {
+pub async fn connect(options: &Connect) -> Result<ClusterClient, ConnectError> {
     connect_to(Source::of(options)).await
 }
 
@@ -176,21 +176,21 @@ pub fn endpoint_of(options: &Connect) -> Result<Endpoint, ConnectError> {
 /// Creates a client for the cluster in which kup runs as a pod. It uses the service account of the pod, whatever
 /// kubeconfigs there are. Outside a pod, the error is [`ConnectError::Missing`].
 #[crate::boxed]
-pub async fn connect_inside() -> Result<Cluster, ConnectError> {
+pub async fn connect_inside() -> Result<ClusterClient, ConnectError> {
     connect_to(Source { files: Vec::new(), context: None, inside: true }).await
 }
 
-async fn connect_to(mut source: Source) -> Result<Cluster, ConnectError> {
+async fn connect_to(mut source: Source) -> Result<ClusterClient, ConnectError> {
     let target = source.read()?;
     let server = target.server();
     // The context stays the same for the whole run, even if the current context in the file changes.
     source.context = Some(target.selected.context.clone()).filter(|context| !context.is_empty());
     let origin = Arc::new((source.clone(), target.clone()));
     let client = RenewingClient::start(source, target).await?;
-    Ok(Cluster { client, server, origin })
+    Ok(ClusterClient { client, server, origin })
 }
 
-impl Cluster {
+impl ClusterClient {
     /// Returns the name of the context. The cluster in which kup runs as a pod has none.
     pub fn context(&self) -> Option<&str> {
         self.origin.0.context.as_deref()
@@ -376,7 +376,7 @@ impl Target {
         }
         let name = self.config.tls_server_name.clone().map(ServerName::try_from).transpose();
         let name = name.map_err(|e| unusable(format!("invalid `tls-server-name`: {e}")))?;
-        let connector = Connector { tls: Arc::new(tls), name, proxy: self.proxy.clone() };
+        let connector = TlsConnector { tls: Arc::new(tls), name, proxy: self.proxy.clone() };
         let headers = self.config.extra_headers_layer().map_err(|e| unusable(causes(&e)))?;
         let login = connector.proxy_authorization(&self.config.cluster_url);
         let with_login = move |mut request: Request<Body>| {

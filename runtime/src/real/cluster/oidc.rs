@@ -18,12 +18,12 @@ use serde_json::Value as Json;
 use super::authorities;
 use super::credential::{ExpiringToken, basic, pem};
 use super::kubeconfig::text;
-use crate::hinted::Hinted;
+use crate::hinted_error::Hinted;
 use crate::port::Shell;
-use crate::real::http_client::connector::Connector;
+use crate::real::http_client::connector::TlsConnector;
 use crate::real::http_client::{self, proxy};
-use crate::real::local::Local;
-use crate::script::{Answer, url_encoded};
+use crate::real::local::LocalHost;
+use crate::script::{ScriptAnswer, url_encoded};
 
 /// How long before its expiry a token is replaced, because clocks differ.
 const EXPIRY_MARGIN: SignedDuration = SignedDuration::from_secs(10);
@@ -84,7 +84,7 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
     json(ask(config, post().body(form(&fields))).await?)
 }
 
-fn json(answer: Answer) -> Result<Json, String> {
+fn json(answer: ScriptAnswer) -> Result<Json, String> {
     if answer.status != 200 {
         return Err(format!("HTTP status {}", answer.status));
     }
@@ -92,13 +92,13 @@ fn json(answer: Answer) -> Result<Json, String> {
 }
 
 /// Sends a request to the provider. The kubeconfig can contain its certificate authority.
-async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<Answer, String> {
+async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<ScriptAnswer, String> {
     let request = request.map_err(|e| e.to_string())?;
     let mut trust = kube::Config::new(request.uri().clone());
     trust.root_cert = pem(config, "idp-certificate-authority")?.map(|pem| authorities(&pem)).transpose()?;
     let tls = super::server_certificate::tls(&trust).map_err(|e| e.to_string())?;
     let proxy = proxy::by_go(request.uri(), proxy::variable);
-    http_client::send(Connector { tls: Arc::new(tls), name: None, proxy }, request).await
+    http_client::send(TlsConnector { tls: Arc::new(tls), name: None, proxy }, request).await
 }
 
 /// Replaces old tokens in a kubeconfig by new ones. Everything else stays unchanged.
@@ -110,7 +110,7 @@ async fn save_tokens(file: &Path, tokens: &[(&str, &str)]) {
             content = content.replace(old, new);
         }
         let mode = std::fs::metadata(&file)?.permissions().mode() & 0o777;
-        let written = Local.write(&file.to_string_lossy(), content.as_bytes(), mode).await;
+        let written = LocalHost.write(&file.to_string_lossy(), content.as_bytes(), mode).await;
         written.map_err(std::io::Error::other)
     };
     if let Err(e) = replaced.await {

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tower::BoxError;
 
 use super::credential::Credential;
-use super::{ConnectError, Source, Target, manners, starting_server};
+use super::{ConnectError, Source, Target, starting_server, user_agent_and_throttling};
 
 /// The timeout for one answer of the API.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,11 +56,13 @@ impl RenewingClient {
 
     /// Sends a request, and repeats it while the API server throttles it.
     async fn send_patiently(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        for _ in 0..manners::MOST_REPEATS {
+        for _ in 0..user_agent_and_throttling::MOST_REPEATS {
             let (first, again) = with_copy(request);
             let answer = self.clone().send(first).await?;
             let Some(again) = again else { return Ok(answer) };
-            let Some(wait) = manners::wait_before_repeat(&again, &answer) else { return Ok(answer) };
+            let Some(wait) = user_agent_and_throttling::wait_before_repeat(&again, &answer) else {
+                return Ok(answer);
+            };
 
             crate::throttling::wait(wait).await;
             request = again;
@@ -141,7 +143,7 @@ impl Login {
     }
 
     pub(super) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        manners::add_agent(&mut request);
+        user_agent_and_throttling::add_agent(&mut request);
         if let Some(header) = &self.credential.header {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
         }

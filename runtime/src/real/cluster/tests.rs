@@ -11,7 +11,7 @@ clusters: [{name: one, cluster: {server: 'http://127.0.0.1:1'}}]
 contexts: [{name: a, context: {cluster: one}}, {name: b, context: {cluster: gone}}]
 ";
 
-pub(super) async fn with(text: &str, context: Option<&str>) -> Result<Cluster, ConnectError> {
+pub(super) async fn with(text: &str, context: Option<&str>) -> Result<ClusterClient, ConnectError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("config");
     std::fs::write(&path, text).unwrap();

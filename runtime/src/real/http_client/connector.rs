@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings for connecting to a server.
 #[derive(Clone)]
-pub(crate) struct Connector {
+pub(crate) struct TlsConnector {
     /// The trusted certificate authorities and the client certificate.
     pub(crate) tls: Arc<ClientConfig>,
     /// The name that the server's certificate must contain, if it differs from the host name.
@@ -34,7 +34,7 @@ pub(crate) struct Connector {
     pub(crate) proxy: Option<Intercept>,
 }
 
-impl Connector {
+impl TlsConnector {
     /// Creates a client with these settings. It keeps at most `idle` unused connections per host for later requests.
     pub(crate) fn client<B: Body<Data: Send> + Send>(self, idle: usize) -> Client<impl Connect + Clone, B> {
         let late = |_| format!("no connection within {} s", TIMEOUT.as_secs());
@@ -58,7 +58,7 @@ impl Connector {
             return Ok(Stream::new(self.with_tls(http).oneshot(target).await?));
         };
         let address = proxy.uri().clone();
-        let to_proxy = Connector { name: None, ..self.clone() };
+        let to_proxy = TlsConnector { name: None, ..self.clone() };
         match address.scheme_str().unwrap_or_default() {
             "socks5" | "socks5h" => {
                 let mut socks = SocksV5::new(address, http);

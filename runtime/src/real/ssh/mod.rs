@@ -35,9 +35,9 @@ use self::quote::Invocation;
 use self::socket_folder::SocketFolder;
 pub use self::sudo::Passwords;
 use self::sudo::Sudo;
-use super::local::{Local, Part};
+use super::local::{LocalHost, Part};
 use crate::address::Address;
-use crate::port::{Command, Encryption, Obstacle, OnceOutput, Output, Shell, ShellError, Shells};
+use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells, SshObstacle};
 
 /// The maximum number of channels per connection. sshd allows 10 unless `MaxSessions` has another value, and
 /// a cancelled command may still use one.
@@ -147,7 +147,7 @@ impl Shells for Ssh {
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(Local)
+        Arc::new(LocalHost)
     }
 
     fn refuse_earlier(&self, run: &str, number: u64) {
@@ -190,7 +190,7 @@ impl Drop for SshShell {
 
 impl SshShell {
     fn unreachable(&self, reason: impl Into<String>) -> ShellError {
-        self.not_connected((Obstacle::NoAnswer, reason.into()))
+        self.not_connected((SshObstacle::NoAnswer, reason.into()))
     }
 
     fn not_connected(&self, (obstacle, reason): Refusal) -> ShellError {
@@ -276,8 +276,8 @@ impl SshShell {
         match connected {
             Ok(Err(said)) => {
                 let mut why = bastion::refusal(&said, Address(&self.name).host());
-                if why.0 == Obstacle::UnknownKey && bastion::discards_keys(&self.name, config).await {
-                    why.0 = Obstacle::DiscardedKey;
+                if why.0 == SshObstacle::UnknownKey && bastion::discards_keys(&self.name, config).await {
+                    why.0 = SshObstacle::DiscardedKey;
                 }
                 if bastion::is_refused(&said) {
                     login.refused(why.clone()).await;
@@ -287,8 +287,8 @@ impl SshShell {
             Ok(Ok((connection, _))) if connection.login_shell.ends_with("csh") => {
                 let reason =
                     format!("the login shell is {}, which kup does not support", connection.login_shell);
-                login.refused((Obstacle::CShell, reason.clone())).await;
-                Err(self.not_connected((Obstacle::CShell, reason)))
+                login.refused((SshObstacle::CShell, reason.clone())).await;
+                Err(self.not_connected((SshObstacle::CShell, reason)))
             }
             Ok(Ok(connected)) => Ok(connected),
             Err(_) => Err(self.unreachable(format!(

@@ -58,11 +58,11 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     for (resource, kind, title, section) in ADDONS {
         let name = title.to_lowercase();
         // Up to v1.31, kubeadm leaves out an add-on that has neither its pods nor its ConfigMap.
-        let is_left_out = process.world(|w| match run.version.minor {
+        let is_excluded = process.world(|w| match run.version.minor {
             ..32 => [resource, "configmaps"].iter().all(|of| w.store.get(of, "kube-system", &name).is_none()),
             _ => run.version > Release::new(32, 0) && cluster_configuration(w)[section]["disabled"] == true,
         });
-        if is_left_out || run.skips(&format!("addon/{name}")) {
+        if is_excluded || run.skips(&format!("addon/{name}")) {
             continue;
         }
         process.world(|w| write(w, resource, kind, &name, to));

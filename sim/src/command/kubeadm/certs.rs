@@ -12,7 +12,7 @@ use super::{Run, fail, messages};
 use crate::cli::{ToolResult, lines, pretty_json, success, unsupported};
 use crate::clock::{stamp, timestamp};
 use crate::shape::Expired;
-use crate::world::layout::Layout;
+use crate::world::layout::KubeadmLayout;
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
 
@@ -29,7 +29,7 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
     // With an expired admin.conf, kubeadm cannot read its configuration, and uses the default directory.
     let given = args.last().and_then(|arg| arg.strip_prefix("--cert-dir="));
     let args = &args[..args.len() - usize::from(given.is_some())];
-    let directory = given.map_or(Layout::default().certificates, str::to_string);
+    let directory = given.map_or(KubeadmLayout::default().certificates, str::to_string);
     if process.on(|n| n.certificates.is_zero() && n.layout.certificates != directory) {
         return Err(fail(messages::NO_CERTIFICATE));
     }

@@ -34,7 +34,7 @@ impl SshShell {
             host: host.clone(),
             reason,
             by_hand: format!("ssh {host}"),
-            obstacle: runtime::port::Obstacle::NoAnswer,
+            obstacle: runtime::port::SshObstacle::NoAnswer,
         };
         let timed_out = || unreachable(format!("ssh: connect to host {host} port 22: Connection timed out"));
         let Some(process) = Process::begin(&self.shared, host) else {

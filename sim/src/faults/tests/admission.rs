@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::command::tests::{TestCluster, on_cluster};
-use crate::node::network::{self, Connection};
+use crate::node::network::{self, ConnectResult};
 use crate::object::{self, pod};
 
 async fn minutes(count: u64) {
     tokio::time::sleep(Duration::from_secs(60 * count)).await;
 }
 
-/// Returns the pod of an application, or null.
+/// Returns the pod of a workload, or null.
 fn pod_of(s: &TestCluster, app: &str) -> Value {
     let label = format!("app={app}");
     s.world(|w| w.store.read_pods_with("default", &label).next().as_deref().cloned().unwrap_or_default())
@@ -104,7 +104,7 @@ fn f77_to_f79_last_from_the_first_new_apiserver_until_its_rollback() {
                 let api = w.store.get("apiservices", "", "v1beta1.custom.metrics.k8s.io").unwrap();
                 assert_eq!(object::condition(api, "Available"), works);
                 assert_eq!(
-                    network::connect(w, &w.nodes["d1"], true, "10.96.0.1", 443) == [Connection::Open],
+                    network::connect(w, &w.nodes["d1"], true, "10.96.0.1", 443) == [ConnectResult::Open],
                     works
                 );
             });

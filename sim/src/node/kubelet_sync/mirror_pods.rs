@@ -9,7 +9,7 @@ use crate::clock::stamp;
 use crate::node::symptoms::{connection, hidden_pod};
 use crate::object::pod;
 use crate::world::etcd::Member;
-use crate::world::layout::{Layout, url};
+use crate::world::layout::{KubeadmLayout, url};
 use crate::world::manifests::manifest_path;
 use crate::world::{Shared, StaticPod, StaticPodKey, StaticPods, World, lock};
 
@@ -129,7 +129,7 @@ fn command_of(world: &World, node: &str, component: &str, process: &StaticPod) -
     let mut command = vec![component.to_string()];
     if component == "kube-apiserver" {
         let servers = match world.shape.has_stacked_etcd() {
-            true => url(Layout::of(&world.shape).loopback(), 2379),
+            true => url(KubeadmLayout::of(&world.shape).loopback(), 2379),
             false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
         };
         let servers = world.nodes.get(node).and_then(|node| node.etcd_servers()).unwrap_or(servers);

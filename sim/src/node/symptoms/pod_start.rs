@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{image_pull, new_apiserver, silent_losses};
+use super::{image_pull, new_apiserver, node_regressions};
 use crate::clock;
 use crate::node::network;
 use crate::object;
-use crate::object::pod::{self, Problem};
+use crate::object::pod::{self, ContainerProblem};
 use crate::release::Release;
 use crate::store::PodId;
 use crate::world::{FaultKind, Shared, World, emulation, lock};
@@ -17,12 +17,12 @@ use crate::world::{FaultKind, Shared, World, emulation, lock};
 const DETACH_TIMEOUT: Duration = Duration::from_secs(6 * 60);
 
 /// Returns the problem of a pod that its kubelet starts now. Returns `None` if the pod is gone.
-pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
+pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<ContainerProblem> {
     if world.faults.is_empty() && world.withheld_images.is_empty() {
         return None;
     }
     let object: &Value = &id.find(&world.store).filter(|pod| !object::terminating(pod))?.clone();
-    let waiting = |reason, message: String| Some(Problem { reason, message, ended: None });
+    let waiting = |reason, message: String| Some(ContainerProblem { reason, message, ended: None });
     let is_attached_elsewhere = attached_to(world, object).is_some_and(|node| node != pod::node(object));
     if is_attached_elsewhere {
         return waiting("ContainerCreating", String::new());
@@ -37,7 +37,7 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
     if world
         .nodes
         .get(pod::node(object))
-        .is_some_and(|node| silent_losses::has(node, FaultKind::BrokenRuntime))
+        .is_some_and(|node| node_regressions::has(node, FaultKind::BrokenRuntime))
     {
         report_no_sandbox(
             world,
@@ -86,14 +86,14 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
 }
 
 /// Returns the problem of a pod whose container always ends with this exit code and reason.
-pub(crate) fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
+pub(crate) fn crash_loop(object: &Value, ended: (i32, &'static str)) -> ContainerProblem {
     let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
     let name = object::name(object);
     let namespace = object::namespace(object);
     let uid = object::uid(object);
     let message =
         format!("back-off 5m0s restarting failed container={container} pod={name}_{namespace}({uid})");
-    Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) }
+    ContainerProblem { reason: "CrashLoopBackOff", message, ended: Some(ended) }
 }
 
 /// Returns the minor version of the oldest apiserver.

@@ -20,27 +20,27 @@ pub struct Etcd {
     term: u64,
     leader: Option<String>,
     /// The data that the last quorum had.
-    current_data: Data,
+    current_data: MemberData,
 }
 
 /// The data on the disk of a member. Members with different data belong to different clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Data {
+pub struct MemberData {
     /// The cluster ID. It depends on the token and on the list of members.
     pub cluster: u64,
     /// The revision of the snapshot that the data was restored from. `None` for a cluster that was never restored.
     pub revision: Option<u64>,
 }
 
-impl Default for Data {
-    fn default() -> Data {
-        Data::FIRST
+impl Default for MemberData {
+    fn default() -> MemberData {
+        MemberData::FIRST
     }
 }
 
-impl Data {
+impl MemberData {
     /// The data of a new cluster.
-    pub(crate) const FIRST: Data = Data { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
+    pub(crate) const FIRST: MemberData = MemberData { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
 
     /// Returns the path of the database file in a data directory.
     pub(crate) fn path(folder: &str) -> String {
@@ -48,22 +48,22 @@ impl Data {
     }
 
     /// Reads the data from a data directory.
-    pub(crate) fn read(files: &Files, folder: &str) -> Option<Data> {
-        serde_json::from_str(&files.text(&Data::path(folder))?).ok()
+    pub(crate) fn read(files: &Files, folder: &str) -> Option<MemberData> {
+        serde_json::from_str(&files.text(&MemberData::path(folder))?).ok()
     }
 
     /// Writes the data to a data directory.
     pub(crate) fn write(self, files: &mut Files, folder: &str) {
-        files.write(&Data::path(folder), json!(self).to_string(), 0o600);
+        files.write(&MemberData::path(folder), json!(self).to_string(), 0o600);
     }
 
     /// Creates the data that a restore writes.
-    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> Data {
+    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> MemberData {
         let mut members: Vec<&str> = members.split(',').collect();
         members.sort_unstable();
         let digest = Sha256::digest(format!("{token} {}", members.join(",")));
         let cluster = digest[..8].iter().fold(0, |id, byte| (id << 8) | u64::from(*byte));
-        Data { cluster, revision }
+        MemberData { cluster, revision }
     }
 }
 
@@ -79,7 +79,7 @@ pub struct Member {
     /// The address for clients.
     pub address: String,
     /// The data of the member. `None` if its data directory is empty.
-    pub data: Option<Data>,
+    pub data: Option<MemberData>,
     /// The size of the database on the disk, in bytes. [`IN_USE`] bytes of it are in use.
     pub size: u64,
     /// Whether the member receives the data, but does not vote yet.
@@ -119,7 +119,7 @@ impl Etcd {
     }
 
     /// Returns the data that the cluster serves.
-    pub(crate) fn data(&self) -> Data {
+    pub(crate) fn data(&self) -> MemberData {
         self.current_data
     }
 
@@ -129,22 +129,22 @@ impl Etcd {
     }
 
     /// Returns the data that more than half of the members have and serve.
-    fn quorum_data(&self) -> Option<Data> {
+    fn quorum_data(&self) -> Option<MemberData> {
         let voters = || self.members.values().filter(|m| !m.learner);
-        let having = |data: Data| voters().filter(|m| m.up && m.data == Some(data)).count();
+        let having = |data: MemberData| voters().filter(|m| m.up && m.data == Some(data)).count();
         let mut all = self.members.values().filter_map(|m| m.data);
         all.find(|data| 2 * having(*data) > voters().count())
     }
 
     /// Returns the data that now has a quorum, if it differs from the data that had the last quorum.
-    pub(crate) fn new_data(&mut self) -> Option<Data> {
+    pub(crate) fn new_data(&mut self) -> Option<MemberData> {
         let data = self.quorum_data().filter(|data| *data != self.current_data)?;
         self.current_data = data;
         Some(data)
     }
 
     /// Updates the data of a member at its start. Restored data gives the member a new ID.
-    pub(crate) fn set_data(&mut self, name: &str, data: Option<Data>) {
+    pub(crate) fn set_data(&mut self, name: &str, data: Option<MemberData>) {
         let Some(member) = self.members.get_mut(name).filter(|m| m.data != data) else { return };
         member.data = data;
         member.size = IN_USE;

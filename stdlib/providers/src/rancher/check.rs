@@ -13,8 +13,8 @@ use runtime::port::Command;
 use stdlib::checks::{Findings, nameless};
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
-use stdlib::host::rancher::layout::Layout;
-use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
+use stdlib::host::rancher::layout::RancherLayout;
+use stdlib::host::rancher::{K3S, RKE2, RancherDistribution, RancherRelease, embedded_etcd};
 use stdlib::host::{Host, binary, everywhere, systemd};
 use stdlib::preflight::selects;
 use stdlib::verb::Result;
@@ -23,7 +23,7 @@ use stdlib::{api, args};
 use crate::rancher::{ingress, snapshot};
 
 /// Implements `check k3s` and `check rke2`.
-pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> Result<Note> {
+pub(crate) async fn check(distribution: &'static RancherDistribution, cx: &Context) -> Result<Note> {
     let version = &distribution.version(cx, "version").map_err(Failure::for_certain)?;
     let from = args::text(cx, "from")?;
     plans(cx, distribution).await?;
@@ -33,7 +33,7 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
         agent(&host).await?;
         let release = distribution.release(from, version, &host);
         binary::reaches(&host, &release.binary, distribution.name).await?;
-        let layout = Layout::read(distribution, &host).await?;
+        let layout = RancherLayout::read(distribution, &host).await?;
         let unclear = images(&host, &layout.data, &release, version).await?;
         Ok((unclear, other_units(&host, distribution).await?))
     });
@@ -63,7 +63,7 @@ async fn in_use(host: &Host, unit: &str) -> Result<Option<&'static str>> {
 
 /// Finds units of k3s and RKE2 that a node uses besides its own. They need the same ports and files.
 /// <https://github.com/k3s-io/k3s-ansible/issues/476>
-async fn other_units(host: &Host, distribution: &Distribution) -> Result<Vec<Finding>> {
+async fn other_units(host: &Host, distribution: &RancherDistribution) -> Result<Vec<Finding>> {
     let name = &host.name;
     let own = distribution.unit(host);
     let mut found = Vec::new();
@@ -89,7 +89,7 @@ async fn agent(host: &Host) -> Result<()> {
 }
 
 /// Rejects nodes that the system-upgrade-controller also upgrades: <https://docs.k3s.io/upgrades/automated>
-async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
+async fn plans(cx: &Context, distribution: &RancherDistribution) -> Result<()> {
     let kind = GroupVersionKind::gvk("upgrade.cattle.io", "v1", "Plan");
     let resource = ApiResource::from_gvk_with_plural(&kind, "plans");
     let plans = Api::<DynamicObject>::all_with(api::client(&cx.ports)?, &resource);
@@ -119,7 +119,12 @@ async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
 /// Rejects a node that loads its images from a local folder, if they belong to another release: the server would not start
 /// again. Returns the path of an archive if no release has one with this name.
 /// <https://docs.rke2.io/install/airgap>, <https://docs.k3s.io/installation/airgap>
-async fn images(host: &Host, data: &str, release: &Release, version: &Version) -> Result<Option<String>> {
+async fn images(
+    host: &Host,
+    data: &str,
+    release: &RancherRelease,
+    version: &Version,
+) -> Result<Option<String>> {
     let folder = format!("{data}/agent/images");
     let listed = host.run(Command::read(["ls", "-A", &folder]).as_root()).await?;
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
@@ -146,7 +151,7 @@ async fn images(host: &Host, data: &str, release: &Release, version: &Version) -
 /// target. Besides this, kup can only back up the SQLite of k3s.
 async fn datastore(
     cx: &Context,
-    distribution: &Distribution,
+    distribution: &RancherDistribution,
     to: &Version,
     findings: &mut Findings,
 ) -> Result<String> {
@@ -180,7 +185,7 @@ async fn has_sqlite(cx: &Context) -> Result<bool> {
     let [server] = servers[..] else { return Ok(false) };
 
     let host = Host::named(cx, server);
-    match Layout::read(&K3S, &host).await?.sqlite {
+    match RancherLayout::read(&K3S, &host).await?.sqlite {
         Some(file) => snapshot::exists(&host, &file).await,
         None => Ok(false),
     }
@@ -197,7 +202,7 @@ mod tests {
 
     /// Judges a node whose folder of images has these files with these hashes.
     async fn judged(
-        distribution: &Distribution,
+        distribution: &RancherDistribution,
         version: &str,
         files: &[(&str, &str)],
     ) -> Result<Option<String>, String> {
@@ -213,7 +218,7 @@ mod tests {
         }
         let host = Host::of(&fixture.step(&[])).unwrap();
         let release =
-            Release { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
+            RancherRelease { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
         let version = version.parse().unwrap();
         images(&host, &format!("/var/lib/rancher/{}", distribution.name), &release, &version)
             .await
@@ -284,7 +289,7 @@ mod tests {
 
     #[tokio::test]
     async fn finds_a_second_unit_of_either_distribution() {
-        let judge = async |distribution: &Distribution, second: &str, state: &str| {
+        let judge = async |distribution: &RancherDistribution, second: &str, state: &str| {
             let mut fixture = Fixture::default();
             for unit in ["k3s", "k3s-agent", "rke2-server", "rke2-agent"] {
                 let said = match unit {

@@ -4,17 +4,17 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use runtime::action::{Action, Check, Context, Progress};
 use stdlib::host::binary::{self, version_of};
-use stdlib::host::rancher::Distribution;
+use stdlib::host::rancher::RancherDistribution;
 use stdlib::host::{Host, background};
 use stdlib::verb::{Result, done, needs};
 
 use super::install::wanted;
 
 /// Implements `k3s download`.
-pub(crate) struct Download(pub(crate) &'static Distribution);
+pub(crate) struct RancherDownload(pub(crate) &'static RancherDistribution);
 
 #[async_trait]
-impl Action for Download {
+impl Action for RancherDownload {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let binary = wanted(self.0, cx, &host).await?;

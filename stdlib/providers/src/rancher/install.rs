@@ -8,16 +8,16 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::download::Download;
 use stdlib::args::{self, K3sArgs, VerbArgs};
 use stdlib::host::binary::{self, Binary, version_of};
-use stdlib::host::rancher::{Distribution, Release};
+use stdlib::host::rancher::{RancherDistribution, RancherRelease};
 use stdlib::host::{Host, background};
 use stdlib::node::restart_kubelet::wait_for_version;
 use stdlib::verb::{Result, done, needs_with, record};
 
 /// Implements `k3s install` and `rke2 install`.
-pub(crate) struct Install(pub(crate) &'static Distribution);
+pub(crate) struct RancherInstall(pub(crate) &'static RancherDistribution);
 
 #[async_trait]
-impl Action for Install {
+impl Action for RancherInstall {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let wanted = self.0.version(cx, "version")?;
         let host = Host::of(cx)?;
@@ -81,9 +81,9 @@ impl Action for Install {
 }
 
 /// Returns the binary that a step names.
-pub(super) async fn wanted(distribution: &Distribution, cx: &Context, host: &Host) -> Result<Binary> {
+pub(super) async fn wanted(distribution: &RancherDistribution, cx: &Context, host: &Host) -> Result<Binary> {
     let version = distribution.version(cx, "version")?;
-    let Release { binary: address, hashes, asset } =
+    let RancherRelease { binary: address, hashes, asset } =
         distribution.release(args::text(cx, "from")?, &version, host);
     Ok(Binary {
         path: distribution.binary(host).await?,
@@ -105,7 +105,7 @@ mod tests {
     use fixtures::fixture::{Fixture, perform};
     use stdlib::host::rancher::K3S;
 
-    const INSTALL: Install = Install(&K3S);
+    const INSTALL: RancherInstall = RancherInstall(&K3S);
     const BIN: &str = "/usr/local/bin/k3s";
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 

@@ -15,13 +15,13 @@ mod snapshot;
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         checks::check("check k3s", |cx| Box::pin(check::check(&K3S, cx))),
-        verb("k3s snapshot", snapshot::Snapshot(&K3S)),
-        verb("k3s download", download::Download(&K3S)),
-        verb("k3s install", install::Install(&K3S)),
+        verb("k3s snapshot", snapshot::RancherSnapshot(&K3S)),
+        verb("k3s download", download::RancherDownload(&K3S)),
+        verb("k3s install", install::RancherInstall(&K3S)),
         verb("k3s restart", restart::Restart(&K3S)),
         checks::check("check rke2", |cx| Box::pin(check::check(&RKE2, cx))),
-        verb("rke2 snapshot", snapshot::Snapshot(&RKE2)),
-        verb("rke2 install", install::Install(&RKE2)),
+        verb("rke2 snapshot", snapshot::RancherSnapshot(&RKE2)),
+        verb("rke2 install", install::RancherInstall(&RKE2)),
         verb("rke2 restart", restart::Restart(&RKE2)),
     ]
 }

@@ -6,14 +6,14 @@ use dsl::value::Value;
 use runtime::action::{Action, Check, Context, Progress};
 use stdlib::api;
 use stdlib::host::binary::version_of;
-use stdlib::host::rancher::Distribution;
-use stdlib::host::rancher::layout::Layout;
-use stdlib::host::{Host, freshness, systemd};
+use stdlib::host::rancher::RancherDistribution;
+use stdlib::host::rancher::layout::RancherLayout;
+use stdlib::host::{Host, needs_restart, systemd};
 use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, follow, other_version, running_version};
 use stdlib::verb::{Result, pending};
 
 /// Implements `k3s restart` and `rke2 restart`.
-pub(crate) struct Restart(pub(crate) &'static Distribution);
+pub(crate) struct Restart(pub(crate) &'static RancherDistribution);
 
 #[async_trait]
 impl Action for Restart {
@@ -26,9 +26,9 @@ impl Action for Restart {
             return Ok(other_version(running, &installed));
         }
         let name = self.0.name;
-        let settings = Layout::read(self.0, &host).await?.config;
+        let settings = RancherLayout::read(self.0, &host).await?.config;
         let files = [settings.as_str(), &format!("{settings}.d")];
-        freshness::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} is running"))
+        needs_restart::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} is running"))
             .await
     }
 

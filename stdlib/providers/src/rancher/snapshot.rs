@@ -13,15 +13,15 @@ use stdlib::args::{RancherSnapshotArgs, VerbArgs};
 use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
 use stdlib::etcd::sqlite;
 use stdlib::host::Host;
-use stdlib::host::rancher::layout::Layout;
-use stdlib::host::rancher::{Distribution, K3S};
+use stdlib::host::rancher::layout::RancherLayout;
+use stdlib::host::rancher::{K3S, RancherDistribution};
 use stdlib::verb::{Result, done, needs, record};
 
 /// Implements `k3s snapshot` and `rke2 snapshot`.
-pub(crate) struct Snapshot(pub(crate) &'static Distribution);
+pub(crate) struct RancherSnapshot(pub(crate) &'static RancherDistribution);
 
 #[async_trait]
-impl Action for Snapshot {
+impl Action for RancherSnapshot {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let path = target(cx, &RancherSnapshotArgs::of(cx)?.into)?.display().to_string();
         if is_copied(&Host::here(cx), &path).await? {
@@ -29,7 +29,7 @@ impl Action for Snapshot {
         }
 
         let host = Host::of(cx)?;
-        let token = Layout::read(self.0, &host).await?.token();
+        let token = RancherLayout::read(self.0, &host).await?.token();
         if !exists(&host, &token).await? {
             let unit = self.0.unit(&host);
             return Err(Failure::last(format!(
@@ -45,7 +45,7 @@ impl Action for Snapshot {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let layout = Layout::read(self.0, &host).await?;
+        let layout = RancherLayout::read(self.0, &host).await?;
         let into = target(cx, &RancherSnapshotArgs::of(cx)?.into)?;
 
         // The token comes first, because the hash of the datastore marks the backup as complete.
@@ -63,12 +63,12 @@ impl Action for Snapshot {
     }
 }
 
-impl Snapshot {
+impl RancherSnapshot {
     async fn save_etcd(
         &self,
         cx: &Context,
         host: &Host,
-        layout: &Layout,
+        layout: &RancherLayout,
         into: &Path,
     ) -> Result<CopiedSnapshot> {
         let base = format!("kup-{}", cx.run_id);
@@ -133,7 +133,7 @@ mod tests {
             .file(&file, "snapshot")
             .file("/var/lib/rancher/rke2/server/token", "K10::server:x\n");
         let cx = fixture.step(&[("into", Value::Path("./snapshots".into()))]);
-        let snapshot = Snapshot(&RKE2);
+        let snapshot = RancherSnapshot(&RKE2);
         let said = perform(&snapshot, &cx).await.unwrap();
         assert_eq!(said.get("sha256").and_then(Value::as_text), Some(HASH));
         assert_eq!(

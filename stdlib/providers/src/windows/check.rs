@@ -9,7 +9,7 @@ use stdlib::host::{Host, binary, flags, try_together};
 use stdlib::release::removed_flags::of_component;
 use stdlib::verb::{Result, count};
 
-use crate::windows::{self, Program};
+use crate::windows::{self, WindowsBinary};
 
 /// Implements `check windows nodes`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
@@ -18,8 +18,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
         cx.inventory.nodes.values().filter(|node| node.windows && node.kubelet.as_ref() != Some(&version));
     let hosts: Vec<Host> = behind.map(|node| Host::named(cx, node)).collect();
     let asked = hosts.iter().map(|host| async {
-        let kubeadm = Program::of(cx, host, "kubeadm").await?;
-        let kubelet = Program::of(cx, host, "kubelet").await?;
+        let kubeadm = WindowsBinary::of(cx, host, "kubeadm").await?;
+        let kubelet = WindowsBinary::of(cx, host, "kubelet").await?;
         for program in [&kubeadm, &kubelet] {
             program.installed(host).await?;
             binary::reaches_with(host, "curl.exe", &program.address, "/C:/kubernetes").await?;
@@ -47,7 +47,7 @@ const START_SCRIPT: &str = "StartKubelet.ps1";
 const KUBEADM_FLAGS: &str = r"C:\var\lib\kubelet\kubeadm-flags.env";
 
 /// Returns the flags of a node's kubelet that the target has removed. The kubelet would exit immediately with them.
-async fn removed_flags(host: &Host, kubelet: &Program, to: Minor) -> Result<Vec<String>> {
+async fn removed_flags(host: &Host, kubelet: &WindowsBinary, to: Minor) -> Result<Vec<String>> {
     let script = kubelet.beside(START_SCRIPT);
     let own = flags::of_script(&host.read(&script).await?.unwrap_or_default());
     let kubeadms = flags::of_environment(&host.read(KUBEADM_FLAGS).await?.unwrap_or_default());

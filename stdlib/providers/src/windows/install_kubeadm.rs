@@ -7,7 +7,7 @@ use runtime::download::Download;
 use stdlib::host::Host;
 use stdlib::verb::{Result, done, needs_with};
 
-use crate::windows::Program;
+use crate::windows::WindowsBinary;
 
 pub(crate) struct InstallKubeadm;
 
@@ -15,7 +15,7 @@ pub(crate) struct InstallKubeadm;
 impl Action for InstallKubeadm {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of_any(cx)?;
-        let program = Program::of(cx, &host, "kubeadm").await?;
+        let program = WindowsBinary::of(cx, &host, "kubeadm").await?;
         let now = program.installed(&host).await?;
         if now == program.version {
             return Ok(done(format!("kubeadm.exe at {now}")));
@@ -27,7 +27,7 @@ impl Action for InstallKubeadm {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of_any(cx)?;
-        let program = Program::of(cx, &host, "kubeadm").await?;
+        let program = WindowsBinary::of(cx, &host, "kubeadm").await?;
         // An earlier attempt may have installed the file already, without a record of it.
         if program.installed(&host).await? != program.version {
             program.fetch(&host).await?;
@@ -37,13 +37,13 @@ impl Action for InstallKubeadm {
     }
 
     async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
-        Program::downloads(cx, "kubeadm").await
+        WindowsBinary::downloads(cx, "kubeadm").await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };
-        let program = Program::of(cx, &host, "kubeadm").await?;
+        let program = WindowsBinary::of(cx, &host, "kubeadm").await?;
         if program.installed(&host).await? == *old {
             return Ok(());
         }

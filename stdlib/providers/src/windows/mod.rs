@@ -34,7 +34,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
 
 /// A Kubernetes program on a node, and the release to install.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Program {
+pub(crate) struct WindowsBinary {
     /// The path of the program.
     path: String,
     /// The version to install.
@@ -43,10 +43,10 @@ pub(crate) struct Program {
     pub(crate) address: String,
 }
 
-impl Program {
+impl WindowsBinary {
     /// Returns the program to install, according to the step's arguments. Its URL is `FROM/v1.34.2/bin/windows/amd64/kubelet.exe`,
     /// and the URL of its hash ends with `.sha256`. <https://kubernetes.io/releases/download/>
-    pub(crate) async fn of(cx: &Context, host: &Host, name: &str) -> Result<Program> {
+    pub(crate) async fn of(cx: &Context, host: &Host, name: &str) -> Result<WindowsBinary> {
         let version = args::version(cx, "version")?;
         let from = args::text(cx, "from")?.trim_end_matches('/');
         if !from.split_once("://").is_some_and(|(scheme, _)| ["https", "http", "file"].contains(&scheme)) {
@@ -55,12 +55,12 @@ impl Program {
                 .with_hint("use a URL such as https://mirror.example/release or file:///C:/kubernetes"));
         }
         let address = format!("{from}/{version}/bin/windows/{}/{name}.exe", binary::arch(host));
-        Ok(Program { path: path_of(host, name).await?, version, address })
+        Ok(WindowsBinary { path: path_of(host, name).await?, version, address })
     }
 
     /// Lists the new file of a program and its hash.
     pub(crate) async fn downloads(cx: &Context, name: &str) -> Result<Vec<Download>> {
-        let address = Program::of(cx, &Host::of_any(cx)?, name).await?.address;
+        let address = WindowsBinary::of(cx, &Host::of_any(cx)?, name).await?.address;
         let from = args::text(cx, "from")?;
         let files = [format!("{address}.sha256"), address];
         Ok(files.iter().map(|file| Download::file(file, from, binary::RELEASES)).collect())

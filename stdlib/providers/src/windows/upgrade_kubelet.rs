@@ -15,7 +15,7 @@ use stdlib::node::restart_kubelet::{
 };
 use stdlib::verb::{Problem, Result, done, needs_with};
 
-use crate::windows::{self, Program};
+use crate::windows::{self, WindowsBinary};
 
 pub(crate) struct UpgradeKubelet;
 
@@ -23,7 +23,7 @@ pub(crate) struct UpgradeKubelet;
 impl Action for UpgradeKubelet {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of_any(cx)?;
-        let program = Program::of(cx, &host, "kubelet").await?;
+        let program = WindowsBinary::of(cx, &host, "kubelet").await?;
         let installed = program.installed(&host).await?;
         let kube = api::client(&cx.ports)?;
         let running = running_version(&api::live_node(&kube, &host.name).await?);
@@ -36,7 +36,7 @@ impl Action for UpgradeKubelet {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of_any(cx)?;
-        let program = Program::of(cx, &host, "kubelet").await?;
+        let program = WindowsBinary::of(cx, &host, "kubelet").await?;
         let before = before_restart(cx, &host, program.version.clone()).await?;
         if program.installed(&host).await? != program.version {
             program.fetch(&host).await?;
@@ -57,13 +57,13 @@ impl Action for UpgradeKubelet {
     }
 
     async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
-        Program::downloads(cx, "kubelet").await
+        WindowsBinary::downloads(cx, "kubelet").await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };
-        let program = Program::of(cx, &host, "kubelet").await?;
+        let program = WindowsBinary::of(cx, &host, "kubelet").await?;
         if program.installed(&host).await? != *old {
             program.kept(&host, old).await?;
             windows::stop(&host).await?;

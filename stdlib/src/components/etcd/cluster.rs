@@ -1,23 +1,23 @@
 //! Runs the tools of the etcd member of a host, and reads the state of the
 //! whole cluster. kup does not change a cluster that has an alarm, a learner or an unhealthy member.
 
-use engine::problem::{Culprit, Failure};
+use engine::problem::{Failure, RootCause};
 use runtime::action::Context;
 use runtime::port::{Command, Output};
 use runtime::step_warnings::warn_in_step;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::components::etcd::member::{Member, MemberSearch, find};
+use crate::components::etcd::member::{EtcdMember, MemberSearch, find};
 use crate::host::rancher::embedded_etcd;
 use crate::host::{Host, containers, failure};
 use crate::release::numbers;
 use crate::verb::Result;
 
 /// The etcd member of a host.
-pub(crate) struct Etcd {
+pub(crate) struct EtcdClient {
     pub(crate) host: Host,
-    pub(crate) member: Member,
+    pub(crate) member: EtcdMember,
 }
 
 /// The hint if no member runs on a host.
@@ -59,7 +59,7 @@ pub(crate) struct ListedMember {
 /// The status that a member reports.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Status {
+pub(crate) struct MemberStatus {
     header: Header,
     #[serde(default)]
     pub(crate) version: String,
@@ -76,7 +76,7 @@ pub(crate) struct Status {
     pub(crate) raft_applied_index: u64,
 }
 
-impl Status {
+impl MemberStatus {
     /// Returns the ID of the member.
     pub(crate) fn id(&self) -> u64 {
         self.header.member_id
@@ -98,18 +98,18 @@ impl Status {
     }
 }
 
-impl Etcd {
+impl EtcdClient {
     /// Finds the etcd member of the host of a step.
-    pub(crate) async fn of(cx: &Context) -> Result<Etcd> {
-        Etcd::on(&Host::of(cx)?).await
+    pub(crate) async fn of(cx: &Context) -> Result<EtcdClient> {
+        EtcdClient::on(&Host::of(cx)?).await
     }
 
     /// Finds the etcd member of a host. Fails for a node of k3s or RKE2.
-    pub(crate) async fn on(host: &Host) -> Result<Etcd> {
+    pub(crate) async fn on(host: &Host) -> Result<EtcdClient> {
         embedded_etcd::refuse(host)?;
         let found = find(&*host.shell, host.node.as_deref()).await.map_err(|error| failure::shell(&error))?;
         match found {
-            MemberSearch::Member(member) => Ok(Etcd { host: host.clone(), member }),
+            MemberSearch::Member(member) => Ok(EtcdClient { host: host.clone(), member }),
             MemberSearch::Nothing => {
                 Err(Failure::transient(format!("etcd is not running on {}", host.name)).with_hint(NO_MEMBER))
             }
@@ -142,14 +142,14 @@ impl Etcd {
     }
 
     /// Returns the status of every member. Fails if a member does not answer.
-    pub(crate) async fn statuses(&self) -> Result<Vec<Status>> {
+    pub(crate) async fn statuses(&self) -> Result<Vec<MemberStatus>> {
         let all: Vec<Endpoint> =
             self.json("etcdctl", &["endpoint", "status", "--cluster", "-w", "json"]).await?;
         Ok(all.into_iter().map(|endpoint| endpoint.status).collect())
     }
 
     /// Returns the status of this member.
-    pub(crate) async fn status(&self) -> Result<Status> {
+    pub(crate) async fn status(&self) -> Result<MemberStatus> {
         let own: Vec<Endpoint> = self.json("etcdctl", &["endpoint", "status", "-w", "json"]).await?;
         let silent = || Failure::transient(format!("etcd on {} did not report its status", self.host.name));
         own.into_iter().next().map(|endpoint| endpoint.status).ok_or_else(silent)
@@ -157,7 +157,7 @@ impl Etcd {
 
     /// Checks that this member is healthy, and returns its status. Then it has the newest data, because the health check needs the
     /// consent of most members. The others may be down.
-    pub(crate) async fn healthy_member(&self) -> Result<Status> {
+    pub(crate) async fn healthy_member(&self) -> Result<MemberStatus> {
         self.must_have_no_alarm().await?;
         let members = self.members().await?;
         let own = self.status().await?;
@@ -226,15 +226,15 @@ impl Etcd {
     }
 
     /// Returns the health of this member.
-    pub(crate) async fn own_health(&self) -> Result<Health> {
+    pub(crate) async fn own_health(&self) -> Result<MemberHealth> {
         let args = ["endpoint", "health", "-w", "json"];
         let output = self.run("etcdctl", &args).await?;
         let what = words("etcdctl", &args);
-        let own = parse::<[Health; 1]>(&what, &output.stdout).map(|[own]| own);
+        let own = parse::<[MemberHealth; 1]>(&what, &output.stdout).map(|[own]| own);
         own.map_err(|unreadable| if output.ok() { unreadable } else { failure::classify(&what, &output) })
     }
 
-    async fn health(&self) -> Result<Vec<Health>> {
+    async fn health(&self) -> Result<Vec<MemberHealth>> {
         // If an endpoint is unhealthy, the exit code is 1, but the output still says which one.
         let args = ["endpoint", "health", "--cluster", "-w", "json"];
         let output = self.run("etcdctl", &args).await?;
@@ -245,10 +245,10 @@ impl Etcd {
     }
 
     /// Returns the unhealthy members.
-    pub(crate) async fn unhealthy_members(&self, members: &[ListedMember]) -> Result<Vec<Health>> {
-        let with_name = |sick: Health| {
+    pub(crate) async fn unhealthy_members(&self, members: &[ListedMember]) -> Result<Vec<MemberHealth>> {
+        let with_name = |sick: MemberHealth| {
             let member = members.iter().find(|member| member.urls.contains(&sick.endpoint));
-            Health { name: member.map_or(String::new(), |member| member.name.clone()), ..sick }
+            MemberHealth { name: member.map_or(String::new(), |member| member.name.clone()), ..sick }
         };
         Ok(self.health().await?.into_iter().filter(|endpoint| !endpoint.health).map(with_name).collect())
     }
@@ -256,7 +256,7 @@ impl Etcd {
 
 /// The health of a member.
 #[derive(Deserialize)]
-pub(crate) struct Health {
+pub(crate) struct MemberHealth {
     /// The name, which kubeadm takes from the node; empty if it is unknown. It comes from the member list.
     #[serde(skip)]
     pub(crate) name: String,
@@ -266,7 +266,7 @@ pub(crate) struct Health {
     error: String,
 }
 
-impl Health {
+impl MemberHealth {
     /// Returns why the member is not healthy, or `None` if it is.
     pub(crate) fn error(&self) -> Option<String> {
         (!self.health).then(|| failure::printable(self.error.trim()))
@@ -285,10 +285,10 @@ impl Health {
         let who =
             if name.is_empty() { format!("etcd at {at}") } else { format!("etcd member {name} at {at}") };
         // kubeadm gives a member the name of its node.
-        let culprit =
-            if name.is_empty() { Culprit::cluster() } else { Culprit::node(failure::printable(name)) };
+        let root_cause =
+            if name.is_empty() { RootCause::cluster() } else { RootCause::node(failure::printable(name)) };
         Failure::transient(format!("{who} is not healthy"))
-            .blaming(culprit)
+            .blaming(root_cause)
             .with_output(failure::tail(&self.error))
             .with_hint("never upgrade while a member is down: if another one fails, etcd loses quorum")
     }
@@ -324,7 +324,7 @@ struct Members {
 #[derive(Deserialize)]
 struct Endpoint {
     #[serde(rename = "Status")]
-    status: Status,
+    status: MemberStatus,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]

@@ -38,7 +38,7 @@ const DEFAULT_OPTIONS: [&str; 4] = [
 
 /// A running etcd member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Member {
+pub(crate) enum EtcdMember {
     /// The member runs in this container, and `etcdctl` reaches it there with these options.
     Pod(Container, Vec<String>),
     /// The member runs as the systemd service `etcd`, and `etcdctl` reaches it with these options.
@@ -49,7 +49,7 @@ pub(crate) enum Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberSearch {
     /// A member is running.
-    Member(Member),
+    Member(EtcdMember),
     /// No member was found.
     Nothing,
     /// The node has the manifest of an etcd static pod, but neither `crictl` nor `ctr`.
@@ -67,7 +67,7 @@ pub(crate) async fn find(shell: &dyn Shell, node: Option<&Node>) -> Result<Membe
     let container = containers::find(shell, node, "etcd").await?;
     if let ContainerSearch::Running(container) = container {
         let options = pod_options(&manifest(shell).await?.unwrap_or_default());
-        return Ok(MemberSearch::Member(Member::Pod(container, options)));
+        return Ok(MemberSearch::Member(EtcdMember::Pod(container, options)));
     }
     // While the container of a static pod restarts, no container is found. A service on the same node then belongs to something else.
     let is_static = !is_external && manifest(shell).await?.is_some();
@@ -98,7 +98,7 @@ pub(crate) async fn find_services(
         if node.ready || !node.cgroup.is_empty() {
             let found = find(&*Host::on(ports, node).shell, Some(&*node)).await;
             let found = if_available(found.map_err(|error| failure::shell(&error)))?;
-            node.etcd_service = matches!(found, Some(MemberSearch::Member(Member::Service(_))));
+            node.etcd_service = matches!(found, Some(MemberSearch::Member(EtcdMember::Service(_))));
         }
         Ok(())
     });
@@ -156,7 +156,7 @@ fn pod_options(manifest: &str) -> Vec<String> {
 
 /// Finds the service and reads the settings of its process. Flags override the environment. A
 /// configuration file replaces both. https://etcd.io/docs/v3.6/op-guide/configuration/
-async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
+async fn service(shell: &dyn Shell) -> Result<Option<EtcdMember>, ShellError> {
     let shown = shell.run(&systemd::show(SERVICE, "MainPID")).await?;
     let pid = shown.stdout.trim().strip_prefix("MainPID=").and_then(|pid| pid.parse::<u32>().ok());
     let Some(pid) = pid.filter(|pid| shown.ok() && *pid > 0) else { return Ok(None) };
@@ -168,7 +168,7 @@ async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
     };
     let given = EtcdFlags::read(shell, words(&command), words(&environment)).await?;
     let endpoint = given.advertised().unwrap_or("http://localhost:2379");
-    Ok(Some(Member::Service(given.client_options(endpoint))))
+    Ok(Some(EtcdMember::Service(given.client_options(endpoint))))
 }
 
 /// The settings of an etcd process by the names of their flags.
@@ -248,18 +248,18 @@ impl EtcdFlags {
     }
 }
 
-impl Member {
+impl EtcdMember {
     /// Returns the command that runs `etcdctl` or another etcd tool for this member.
     pub(crate) fn tool(&self, tool: &str, args: &[&str]) -> Vec<String> {
         let client = match self {
             _ if tool != "etcdctl" => Vec::new(),
-            Member::Pod(_, options) | Member::Service(options) => options.clone(),
+            EtcdMember::Pod(_, options) | EtcdMember::Service(options) => options.clone(),
         };
         let client: Vec<&str> = client.iter().map(String::as_str).collect();
         let words = [&[tool], &client[..], args].concat();
         match self {
-            Member::Pod(container, _) => container.exec(&words),
-            Member::Service(_) => words.into_iter().map(String::from).collect(),
+            EtcdMember::Pod(container, _) => container.exec(&words),
+            EtcdMember::Service(_) => words.into_iter().map(String::from).collect(),
         }
     }
 
@@ -267,11 +267,11 @@ impl Member {
     pub(crate) async fn folder(&self, shell: &dyn Shell) -> Result<(String, String), ShellError> {
         match self {
             // The container only sees its data folder.
-            Member::Pod(..) => {
+            EtcdMember::Pod(..) => {
                 let data = settings::etcd_data(&manifest(shell).await?.unwrap_or_default());
                 Ok((data.inside, data.on_node))
             }
-            Member::Service(_) => Ok((FOLDER.to_string(), FOLDER.to_string())),
+            EtcdMember::Service(_) => Ok((FOLDER.to_string(), FOLDER.to_string())),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which pods are one application, and the waits of a run for them.
+//! Which pods are one workload, and the waits of a run for them.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn a_cluster_without_pods_has_a_forecast() {
 }
 
 #[test]
-fn a_deployment_in_a_rollout_is_one_application() {
+fn a_deployment_in_a_rollout_is_one_workload() {
     let mut table = Table::new();
     table.budgets.clear();
     let new = &mut table.pods[2]["metadata"];

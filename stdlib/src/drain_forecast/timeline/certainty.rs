@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::Timeline;
-use crate::applications::rules::PdbVerdict;
-use crate::drain_forecast::Obstacle;
+use crate::drain_forecast::DrainObstacle;
 use crate::drain_forecast::ids::{BudgetId, PodId};
+use crate::workloads::rules::PdbVerdict;
 
 impl Timeline {
     /// Returns why some budgets would keep pods on a node even if every pod that can recover became Ready.
-    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<Obstacle> {
+    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<DrainObstacle> {
         let pods = &self.cluster.pods;
-        let [id] = budgets else { return Some(Obstacle::Spec) };
+        let [id] = budgets else { return Some(DrainObstacle::Spec) };
         let budget = &self.cluster.budgets[*id];
         if budget.never.is_some() {
-            return Some(Obstacle::Spec);
+            return Some(DrainObstacle::Spec);
         }
 
         let is_own = |pod: &&PodId| pods[**pod].budgets.contains(id);
@@ -31,8 +31,8 @@ impl Timeline {
         };
         let failing: BTreeSet<&PodId> = failing.collect();
         if blocks(failing.len().max(budget.stranded.lost)) {
-            return Some(Obstacle::Health);
+            return Some(DrainObstacle::Health);
         }
-        blocks(failing.union(&pending).count()).then_some(Obstacle::Room)
+        blocks(failing.union(&pending).count()).then_some(DrainObstacle::Room)
     }
 }

@@ -4,17 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Change, Drain, Pause, Timeline, Timeout, Wait};
-use crate::applications::rules::{Cordon, Counts, Decision, Missing, OtherDrains, OwnPods, PodFacts};
+use super::{Drain, Pause, Timeline, TimelineEvent, Timeout, Wait};
 use crate::drain_forecast::Pace;
 use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
 use crate::node::drain::kubevirt;
 use crate::node::drain::pods::Migration;
+use crate::workloads::rules::{
+    CordonDecision, Counts, EvictionDecision, MissingPodState, OtherDrains, OwnPods, PodFacts,
+};
 
 /// The result of a look.
 enum Next {
     End,
-    /// It waits for this application.
+    /// It waits for this workload.
     Await(AppId),
     /// It waits for a time, or for another node.
     Sleep,
@@ -23,14 +25,14 @@ enum Next {
 /// The result of an attempt to evict a pod.
 enum Attempt {
     Evicted,
-    /// kup keeps it until more pods of its application are ready.
+    /// kup keeps it until more pods of its workload are ready.
     Kept,
     /// The API refuses the eviction.
     Held,
 }
 
 impl Timeline {
-    /// Returns the place of the first node for which the fewest applications would have to wait.
+    /// Returns the place of the first node for which the fewest workloads would have to wait.
     pub fn choose(&self, nodes: &[&str]) -> usize {
         let mut best: Option<(usize, usize)> = None;
         for (place, name) in nodes.iter().enumerate() {
@@ -71,7 +73,7 @@ impl Timeline {
         self.cluster.placement.nodes[node].pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays)
     }
 
-    /// Returns the numbers of an application for the rules.
+    /// Returns the numbers of a workload for the rules.
     pub(super) fn counts(&self, app: AppId) -> Counts {
         let counts = self.cluster.apps[app].counts();
         let budgets = self.cluster.apps[app].selected.iter().flat_map(|(_, budgets)| budgets);
@@ -86,19 +88,19 @@ impl Timeline {
         !is_any_settling || self.new_pods.get(&pod).is_none_or(|new| new.steady_at.is_none())
     }
 
-    /// Returns whether an application has a pod on a node that is not Ready.
+    /// Returns whether a workload has a pod on a node that is not Ready.
     fn is_starting(&self, app: AppId) -> bool {
         self.apps[app].starting > 0 || self.cluster.apps[app].broken > 0
     }
 
-    /// Returns the applications that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
+    /// Returns the workloads that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
     fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = AppId> {
         // This runs for each candidate of each turn. Sorting a short list is much faster than filling a map.
         let mut pods: Vec<(AppId, PodId)> =
             self.pods_on(node).map(|id| (self.cluster.pods[id].app, id)).collect();
         pods.sort_unstable_by_key(|(app, _)| *app);
 
-        // Count the ready and the steady pods that each application has on the node.
+        // Count the ready and the steady pods that each workload has on the node.
         let mut all = Vec::with_capacity(pods.len());
         for of_app in pods.chunk_by(|(one, _), (other, _)| one == other) {
             let mut own = OwnPods::default();
@@ -118,7 +120,7 @@ impl Timeline {
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
-            self.counts(*app).cordon(*own, others, is_awaited) != Cordon::Proceed
+            self.counts(*app).cordon(*own, others, is_awaited) != CordonDecision::Proceed
         };
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
@@ -134,7 +136,7 @@ impl Timeline {
         let forecast = &mut self.records[drain.record].forecast;
         match drain.wait.take() {
             Some(Wait::Budget { since }) => forecast.ms += self.now - since,
-            Some(Wait::Applications { since }) => forecast.waits_ms += self.now - since,
+            Some(Wait::Workloads { since }) => forecast.waits_ms += self.now - since,
             None => {}
         }
 
@@ -142,7 +144,7 @@ impl Timeline {
             let is_last = false;
             let obstacle = self.obstacles_to_turn(node, is_last).next();
             if let Some(app) = obstacle {
-                drain.wait = Some(Wait::Applications { since: self.now });
+                drain.wait = Some(Wait::Workloads { since: self.now });
                 self.records[drain.record].awaited = Some(app);
                 return Next::Await(app);
             }
@@ -157,7 +159,7 @@ impl Timeline {
         // All pods are evicted, and the last one must still end.
         let Some((end, app)) = drain.last_end else { return Next::End };
         if end > self.now {
-            self.schedule(end - self.now, Change::Look(node));
+            self.schedule(end - self.now, TimelineEvent::Look(node));
             return Next::Sleep;
         }
         self.check_timeout(node, drain, app, Pause::SlowStop);
@@ -180,7 +182,7 @@ impl Timeline {
         }
         self.refuse_machines(drain);
 
-        // Each application keeps the shortest timeout of its drains.
+        // Each workload keeps the shortest timeout of its drains.
         let timeout = Timeout { ms: drain.options.timeout, node };
         for app in drain.pods.iter().map(|pod| self.cluster.pods[*pod].app) {
             let known = &mut self.seen.apps[app].timeout;
@@ -214,9 +216,9 @@ impl Timeline {
         });
     }
 
-    /// Returns the applications whose pods leave a drained node before the others.
+    /// Returns the workloads whose pods leave a drained node before the others.
     pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<AppId> {
-        // By application, its ready pods on the node, and how many pods its budget can spare.
+        // By workload, its ready pods on the node, and how many pods its budget can spare.
         let mut budgeted: BTreeMap<AppId, (u32, u32)> = BTreeMap::new();
         if drain.options.has_rounds && self.cluster.waits {
             for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
@@ -237,7 +239,7 @@ impl Timeline {
         first
     }
 
-    /// Returns whether a pod waits because the applications in `first` go before it.
+    /// Returns whether a pod waits because the workloads in `first` go before it.
     pub(super) fn yields(&self, pod: PodId, first: &BTreeSet<AppId>) -> bool {
         let pod = &self.cluster.pods[pod];
         !first.is_empty() && !first.contains(&pod.app) && pod.is_healthy()
@@ -302,10 +304,10 @@ impl Timeline {
         if has_budget_wait {
             drain.wait = Some(Wait::Budget { since: self.now });
         } else if has_round_wait || has_injector_wait {
-            drain.wait = Some(Wait::Applications { since: self.now });
+            drain.wait = Some(Wait::Workloads { since: self.now });
         }
 
-        // Look again when the application of a remaining pod changes, or another one with the same budget.
+        // Look again when the workload of a remaining pod changes, or another one with the same budget.
         for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
             let of_budgets = pod.budgets.iter().flat_map(|budget| &self.cluster.budgets[*budget].apps);
             for app in of_budgets.chain([&pod.app]) {
@@ -319,22 +321,24 @@ impl Timeline {
         // Ask the rules. `successor` is the node of a new pod that starts before this one ends.
         let mut successor = None;
         match self.decide(pod, drain) {
-            Decision::Evict => {}
-            Decision::Surge if self.cluster.allows_with_second_pod(pod) => {
+            EvictionDecision::Evict => {}
+            EvictionDecision::Surge if self.cluster.allows_with_second_pod(pod) => {
                 successor = self.node_for_successor(pod, node, answering);
             }
-            Decision::Surge => {}
+            EvictionDecision::Surge => {}
             // A wait would not help, because no drained node can run the new pod after its return.
-            Decision::NoNode if !self.is_node_expected(pod, node) => {}
-            Decision::Wait(Some(time)) => {
-                self.schedule(time.as_millis() as u64, Change::Look(node));
+            EvictionDecision::NoNode if !self.is_node_expected(pod, node) => {}
+            EvictionDecision::Wait(Some(time)) => {
+                self.schedule(time.as_millis() as u64, TimelineEvent::Look(node));
                 return Attempt::Kept;
             }
-            Decision::NoNode => {
+            EvictionDecision::NoNode => {
                 self.awaiting_room.insert(node);
                 return Attempt::Kept;
             }
-            Decision::Wait(None) | Decision::Delay(_) | Decision::Hold => return Attempt::Kept,
+            EvictionDecision::Wait(None) | EvictionDecision::Delay(_) | EvictionDecision::Hold => {
+                return Attempt::Kept;
+            }
         }
 
         // The rules let the pod go, but the API can still refuse.
@@ -375,11 +379,11 @@ impl Timeline {
             let state = &self.apps[*app];
             let gone =
                 state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(app).unwrap_or(&0));
-            let missing = Missing {
+            let missing = MissingPodState {
                 is_starting: self.is_starting(*app),
                 is_unschedulable: self.lacks_node(*app),
                 is_drained: !state.taken.is_empty(),
-                ..Missing::default()
+                ..MissingPodState::default()
             };
 
             let counts = Counts { need: self.cluster.apps[*app].need as u32, ..self.counts(*app) };
@@ -392,9 +396,9 @@ impl Timeline {
     }
 
     /// Asks the rules about a pod.
-    fn decide(&self, pod: PodId, drain: &Drain) -> Decision {
+    fn decide(&self, pod: PodId, drain: &Drain) -> EvictionDecision {
         if !drain.options.has_rounds || !self.cluster.pods[pod].is_healthy() {
-            return Decision::Evict;
+            return EvictionDecision::Evict;
         }
 
         let app = self.cluster.pods[pod].app;
@@ -407,7 +411,7 @@ impl Timeline {
             && self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand);
 
         let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_pinned, ..PodFacts::default() };
-        let missing = Missing {
+        let missing = MissingPodState {
             is_ending: state.ending > 0,
             is_starting: self.is_starting(app),
             is_unschedulable: self.lacks_node(app),
@@ -417,7 +421,7 @@ impl Timeline {
         counts.eviction(facts, missing)
     }
 
-    /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete,
+    /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the workload is complete,
     /// unless that needs the drained node.
     pub(super) fn is_released(&self, pod: PodId) -> bool {
         let pod = &self.cluster.pods[pod];
@@ -460,7 +464,7 @@ impl Timeline {
         }
     }
 
-    /// Returns whether an application lacks pods that the drain of a node has taken.
+    /// Returns whether a workload lacks pods that the drain of a node has taken.
     pub(super) fn is_short(&self, app: AppId, node: NodeId) -> bool {
         let counts = self.counts(app);
         let missing = counts.need.saturating_sub(counts.steady) as usize;
@@ -473,7 +477,7 @@ impl Timeline {
         of_others.sum::<usize>().saturating_sub(state.reserved) < missing
     }
 
-    /// Waits until the applications of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.
+    /// Waits until the workloads of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.
     fn continue_recovery(&mut self, node: NodeId, began: u64) -> Next {
         let pods = self.drained.get(&node).into_iter().flatten();
         let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();

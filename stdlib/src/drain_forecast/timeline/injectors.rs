@@ -1,11 +1,11 @@
 //! The order of evictions around injectors, as `applications/eviction/injectors.rs` keeps it in a run.
 
 use super::{Drain, Timeline};
-use crate::applications::rules::InjectorOutage;
 use crate::drain_forecast::ids::{AppId, NodeId, PodId};
+use crate::workloads::rules::InjectorOutage;
 
 impl Timeline {
-    /// Returns the application for which a pod stays on its drained node because of an injector. `kept` are the pods that the
+    /// Returns the workload for which a pod stays on its drained node because of an injector. `kept` are the pods that the
     /// drain has not evicted yet.
     pub(super) fn injector_hold(&self, pod: PodId, drain: &Drain, kept: &[PodId]) -> Option<AppId> {
         if !drain.options.orders_injectors || !self.cluster.waits {
@@ -14,7 +14,7 @@ impl Timeline {
         self.awaited_injector(pod).or_else(|| self.awaited_client(pod, kept))
     }
 
-    /// Returns the application of an injector that drains have stopped.
+    /// Returns the workload of an injector that drains have stopped.
     fn stopped_server(&self, servers: &[PodId]) -> Option<AppId> {
         let is_up = servers.iter().any(|pod| self.cluster.pods[*pod].is_healthy() && self.is_steady(*pod));
         let evicted = servers.iter().find(|pod| self.new_pods.contains_key(*pod))?;
@@ -22,7 +22,7 @@ impl Timeline {
         (!is_up && self.counts(app).need > 0).then_some(app)
     }
 
-    /// Returns whether a new pod of an application finds no node, or is refused because a required webhook finds none.
+    /// Returns whether a new pod of a workload finds no node, or is refused because a required webhook finds none.
     pub(super) fn lacks_node(&self, app: AppId) -> bool {
         let awaits_webhook = |pod: &PodId| {
             let mut own = self.cluster.injectors().filter(|(one, _)| self.cluster.is_client(*one, *pod));

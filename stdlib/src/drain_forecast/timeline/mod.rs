@@ -1,5 +1,5 @@
 //! The pods of a cluster in the course of a run. The estimate of a plan gives it each step when that step begins, and learns when
-//! a drain or a wait for applications ends. So the duration of a run and its impact come from the same events.
+//! a drain or a wait for workloads ends. So the duration of a run and its impact come from the same events.
 //!
 //! ```text
 //!   drains.rs    what kup does                 stalls.rs    what blocks a drain, and how the timeline continues
@@ -25,9 +25,9 @@ use engine::plan::{Step, StepId};
 
 use self::records::Record;
 pub(super) use self::stalls::{BlockedPods, NO_TARGET};
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::{AppId, DrainId, NodeId, PodId, index};
-use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
+use super::{AvailabilityChange, DrainForecast, DrainStep, Pace, returned_node};
 use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
@@ -36,11 +36,11 @@ const PROXY_PER_NODE: u64 = 5_000;
 /// A cluster while a run drains its nodes.
 #[derive(Default)]
 pub struct Timeline {
-    cluster: Cluster,
+    cluster: ForecastCluster,
     pace: Pace,
     now: u64,
     /// The future changes, by their time and then in the order in which they were added.
-    changes: BTreeMap<(u64, usize), Change>,
+    changes: BTreeMap<(u64, usize), TimelineEvent>,
     added: usize,
     apps: Vec<AppState>,
     /// The pods that have replaced evicted ones.
@@ -65,13 +65,13 @@ pub struct Timeline {
     awaiting_room: BTreeSet<NodeId>,
     /// One record for each drain, in the order in which they have begun.
     records: Vec<Record>,
-    /// The record of each node whose applications have not recovered yet.
+    /// The record of each node whose workloads have not recovered yet.
     last_records: HashMap<NodeId, DrainId>,
     /// The evicted pods, each after its time.
     evictions: Vec<(u64, PodId)>,
-    /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by application.
+    /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by workload.
     expected: HashMap<NodeId, BTreeMap<AppId, usize>>,
-    /// The pods that were on each drained node, until its applications have recovered.
+    /// The pods that were on each drained node, until its workloads have recovered.
     drained: HashMap<NodeId, Vec<PodId>>,
     /// When kube-proxy has its new version on all nodes.
     proxies_at: u64,
@@ -82,27 +82,27 @@ pub struct Timeline {
     seen: Seen,
 }
 
-/// The effects of a timeline on the applications.
+/// The effects of a timeline on the workloads.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// The drains in the order in which they have begun. The pods that budgets block are only in `blocked`.
     pub(super) drains: Vec<DrainForecast>,
     pub(super) blocked: Vec<BlockedPods>,
     /// What the run has done with its nodes.
-    pub(super) turns: Vec<Turn>,
-    /// One entry for each application of the cluster.
+    pub(super) turns: Vec<AvailabilityChange>,
+    /// One entry for each workload of the cluster.
     pub(super) apps: Vec<AppSeen>,
-    /// The nodes at which the run pauses, by application and cause.
+    /// The nodes at which the run pauses, by workload and cause.
     pub(super) pauses: BTreeMap<(AppId, Pause), Vec<NodeId>>,
-    /// The applications that a preemption would harm, each with the one that needs the room.
+    /// The workloads that a preemption would harm, each with the one that needs the room.
     pub(super) preemptions: BTreeMap<AppId, AppId>,
-    /// The applications whose new pod has started before the old one was evicted.
+    /// The workloads whose new pod has started before the old one was evicted.
     pub(super) surged: BTreeSet<AppId>,
     /// The most nodes that were waiting for their drain, drained or recovering at the same time.
     pub(super) most_nodes: usize,
 }
 
-/// The effects on one application.
+/// The effects on one workload.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AppSeen {
     /// The lowest number of ready pods.
@@ -141,16 +141,16 @@ pub(super) enum Pause {
     NoNode,
     /// Its node is back, but other pods have won the race for the room.
     Displaced,
-    /// A new pod fits only by preempting one that this application needs.
+    /// A new pod fits only by preempting one that this workload needs.
     Preempted,
     /// A disruption budget never releases a pod.
     Blocked,
-    /// An application has only one of its pods, and kup keeps this one.
+    /// A workload has only one of its pods, and kup keeps this one.
     LastPod,
 }
 
 #[derive(Clone, Copy)]
-enum Change {
+enum TimelineEvent {
     /// The controller creates the pod that replaces an evicted one.
     Created(PodId),
     /// The scheduler looks for nodes for the pods that have just been created.
@@ -158,13 +158,13 @@ enum Change {
     Ready(PodId),
     /// The pod has been Ready for long enough to count.
     Steady(PodId),
-    /// An evicted pod of this application has ended.
+    /// An evicted pod of this workload has ended.
     Ended(AppId),
     /// The step of this node looks again.
     Look(NodeId),
 }
 
-/// The numbers of an application, besides those that [`Cluster`] has.
+/// The numbers of a workload, besides those that [`ForecastCluster`] has.
 #[derive(Clone, Default)]
 struct AppState {
     /// The pods that are Ready, but not yet for long enough.
@@ -214,7 +214,7 @@ struct Task {
     began: u64,
     /// `None` for the wait after the return of the node.
     drain: Option<Drain>,
-    /// The application for which it waits.
+    /// The workload for which it waits.
     awaited: Option<AppId>,
 }
 
@@ -236,7 +236,7 @@ struct Drain {
     wait: Option<Wait>,
     /// When its last round was.
     last_round: Option<u64>,
-    /// When the last evicted pod has ended, and its application.
+    /// When the last evicted pod has ended, and its workload.
     last_end: Option<(u64, AppId)>,
     /// Since when its timeout runs. It does not run while kup itself waits for new pods.
     timed_since: Option<u64>,
@@ -248,12 +248,12 @@ struct Drain {
 #[derive(Clone, Copy)]
 enum Wait {
     Budget { since: u64 },
-    Applications { since: u64 },
+    Workloads { since: u64 },
 }
 
 impl Timeline {
     /// Begins a run.
-    pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
+    pub(super) fn new(cluster: ForecastCluster, pace: Pace) -> Timeline {
         let seen = cluster.apps.values().map(|app| AppSeen { lowest: app.need, ..AppSeen::default() });
         let mut timeline = Timeline {
             apps: vec![AppState::default(); cluster.apps.len()],
@@ -310,7 +310,12 @@ impl Timeline {
     /// Adds the turn, the record and the task for the drain of a node. The next look at the node starts its work.
     fn begin_drain(&mut self, node: NodeId, options: DrainStep) {
         let name = self.cluster.placement.name(node).to_string();
-        let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };
+        let turn = AvailabilityChange {
+            at: self.now,
+            node: name.clone(),
+            drain: Some(options.clone()),
+            is_new: false,
+        };
         self.seen.turns.push(turn);
 
         let record = DrainId(self.records.len());
@@ -347,7 +352,7 @@ impl Timeline {
     /// Returns a node to service. A new node with the same name is not cordoned.
     fn return_node(&mut self, node: NodeId, is_new: bool) {
         let name = self.cluster.placement.name(node).to_string();
-        self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
+        self.seen.turns.push(AvailabilityChange { at: self.now, node: name, drain: None, is_new });
         self.cluster.placement.nodes[node].comes_back |= is_new;
         self.cluster.placement.nodes[node].is_absent = false;
         self.reopen(node);
@@ -429,7 +434,7 @@ impl Timeline {
         self.seen
     }
 
-    fn schedule(&mut self, after: u64, change: Change) {
+    fn schedule(&mut self, after: u64, change: TimelineEvent) {
         self.added += 1;
         self.changes.insert((self.now + after, self.added), change);
     }

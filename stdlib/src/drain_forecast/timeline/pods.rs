@@ -1,6 +1,6 @@
 //! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
-use super::{Change, Drain, Eviction, NewPod, Pause, Timeline, Timeout};
+use super::{Drain, Eviction, NewPod, Pause, Timeline, TimelineEvent, Timeout};
 use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
 use crate::drain_forecast::{DrainVerdict, Pace};
 
@@ -44,7 +44,7 @@ impl Timeline {
             self.note_eviction(pod, drain.record);
             // Some new pods, such as those of a StatefulSet, are created only after the old one has ended.
             if is_replaced && is_followed {
-                self.schedule(time_to_end, Change::Created(pod));
+                self.schedule(time_to_end, TimelineEvent::Created(pod));
             } else if is_replaced {
                 // A ReplicaSet creates the new pod while the old one still answers.
                 self.create(pod, answering);
@@ -53,7 +53,7 @@ impl Timeline {
 
         // The drain lasts until its last pod has ended.
         self.apps[app].ending += 1;
-        self.schedule(time_to_end, Change::Ended(app));
+        self.schedule(time_to_end, TimelineEvent::Ended(app));
         drain.last_end = drain.last_end.max(Some((self.now + time_to_end, app)));
         self.note_loss(app, node);
         self.app_changed(app);
@@ -78,7 +78,7 @@ impl Timeline {
             let app = self.cluster.pods[victim].app;
             self.seen.apps[app].timeout.get_or_insert(Timeout { ms, node: drained });
             if self.cluster.is_needed(victim) {
-                return self.note_harm(victim, pod, drained);
+                return self.note_disruption(victim, pod, drained);
             }
             let own = &self.cluster.apps[app];
             if own.is_awaited && (own.is_stateful || own.has_budget) && !own.may_be_preempted {
@@ -88,7 +88,7 @@ impl Timeline {
             self.remove(victim, Some(eviction));
             self.note_eviction(victim, eviction.record);
             if self.cluster.pods[victim].is_replaced {
-                self.schedule(0, Change::Created(victim));
+                self.schedule(0, TimelineEvent::Created(victim));
             }
             self.note_loss(app, drained);
             self.app_changed(app);
@@ -98,13 +98,13 @@ impl Timeline {
         self.start(pod, node);
     }
 
-    fn note_harm(&mut self, victim: PodId, by: PodId, drained: NodeId) {
+    fn note_disruption(&mut self, victim: PodId, by: PodId, drained: NodeId) {
         let app = self.cluster.pods[victim].app;
         self.seen.preemptions.insert(app, self.cluster.pods[by].app);
         self.note_pause(app, Pause::Preempted, drained);
     }
 
-    /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its application short.
+    /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its workload short.
     fn note_eviction(&mut self, pod: PodId, record: DrainId) {
         let state = &self.cluster.pods[pod];
         let app = state.app;
@@ -154,29 +154,29 @@ impl Timeline {
             for (victim, by, drained) in std::mem::take(&mut self.preempted) {
                 let is_member = |pod: &PodId| self.cluster.pods[*pod].app == self.cluster.pods[victim].app;
                 if self.unschedulable.iter().any(|pod| is_member(pod) && self.new_pods.contains_key(pod)) {
-                    self.note_harm(victim, by, drained);
+                    self.note_disruption(victim, by, drained);
                 }
             }
         }
     }
 
-    pub(super) fn apply(&mut self, change: Change) {
+    pub(super) fn apply(&mut self, change: TimelineEvent) {
         match change {
-            Change::Created(pod) => self.create(pod, &self.cluster.answering()),
-            Change::Scheduled => self.place_created(),
-            Change::Ready(pod) => self.become_ready(pod),
-            Change::Steady(pod) => {
+            TimelineEvent::Created(pod) => self.create(pod, &self.cluster.answering()),
+            TimelineEvent::Scheduled => self.place_created(),
+            TimelineEvent::Ready(pod) => self.become_ready(pod),
+            TimelineEvent::Steady(pod) => {
                 if self.new_pods.entry(pod).or_default().steady_at.take_if(|at| *at == self.now).is_some() {
                     let app = self.cluster.pods[pod].app;
                     self.apps[app].settling -= 1;
                     self.app_changed(app);
                 }
             }
-            Change::Ended(app) => {
+            TimelineEvent::Ended(app) => {
                 self.apps[app].ending -= 1;
                 self.app_changed(app);
             }
-            Change::Look(node) => {
+            TimelineEvent::Look(node) => {
                 self.due.insert(node);
             }
         }
@@ -190,7 +190,7 @@ impl Timeline {
         }
 
         if self.created.is_empty() {
-            self.schedule(0, Change::Scheduled);
+            self.schedule(0, TimelineEvent::Scheduled);
         }
         self.created.push(pod);
     }
@@ -293,7 +293,7 @@ impl Timeline {
         }
 
         self.apps[app].starting += 1;
-        self.schedule(time, Change::Ready(pod));
+        self.schedule(time, TimelineEvent::Ready(pod));
         self.app_changed(app);
     }
 
@@ -324,10 +324,10 @@ impl Timeline {
             self.apps[app].settling += 1;
             self.apps[app].gained_at = Some(self.now);
 
-            // The application no longer has its lowest number of ready pods.
+            // The workload no longer has its lowest number of ready pods.
             self.seen.apps[app].lasts +=
                 self.apps[app].lowest_since.take().map_or(0, |since| self.now - since);
-            self.schedule(settle, Change::Steady(pod));
+            self.schedule(settle, TimelineEvent::Steady(pod));
             self.cluster.apps[app].note_healing();
         }
         self.app_changed(app);
@@ -341,7 +341,7 @@ impl Timeline {
         }
     }
 
-    /// Records the ready pods of an application after an eviction from a node.
+    /// Records the ready pods of a workload after an eviction from a node.
     fn note_loss(&mut self, app: AppId, node: NodeId) {
         let ready = self.cluster.apps[app].ready;
         let seen = &mut self.seen.apps[app];
@@ -355,7 +355,7 @@ impl Timeline {
         }
     }
 
-    /// Wakes the steps that wait for an application.
+    /// Wakes the steps that wait for a workload.
     pub(super) fn app_changed(&mut self, app: AppId) {
         let state = &mut self.apps[app];
         let counts = &self.cluster.apps[app];

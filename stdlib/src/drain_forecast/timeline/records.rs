@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::duration;
-use engine::problem::{Advice, Reason};
+use engine::problem::{Advice, WaitReason};
 use indexmap::IndexMap;
 
 use super::Timeline;
-use crate::drain_forecast::cluster::Cluster;
+use crate::drain_forecast::cluster::ForecastCluster;
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
-use crate::drain_forecast::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage};
+use crate::drain_forecast::{DelayCause, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
 use crate::node::drain::filters::{allow_emptydir, allow_unmanaged};
 
 /// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
 const LONG_GRACE: u64 = 600;
 
-/// From how many milliseconds on a wait for applications is worth a line in the plan.
+/// From how many milliseconds on a wait for workloads is worth a line in the plan.
 const LONG_WAIT: u64 = 60_000;
 
 /// What has happened in a drain so far.
@@ -34,12 +34,12 @@ pub(super) struct Record {
     pub(super) surge_ms: u64,
     /// The budgets that have kept pods on the node.
     pub(super) kept_by: BTreeSet<BudgetId>,
-    /// The last application for which kup has waited.
+    /// The last workload for which kup has waited.
     pub(super) awaited: Option<AppId>,
-    /// The application at which the run pauses, because its pods find no node.
+    /// The workload at which the run pauses, because its pods find no node.
     pub(super) paused_by: Option<AppId>,
-    /// The shortages by application.
-    pub(super) short: IndexMap<AppId, Shortage>,
+    /// The shortages by workload.
+    pub(super) short: IndexMap<AppId, ForecastShortage>,
 }
 
 impl Record {
@@ -51,12 +51,14 @@ impl Record {
         let pod = pod.to_string();
         match causes.iter_mut().find(|cause| cause.text == text) {
             Some(cause) => cause.pods.push(pod),
-            None => causes.push(Cause { text: text.into(), pods: vec![pod], fix, ..Cause::default() }),
+            None => {
+                causes.push(DelayCause { text: text.into(), pods: vec![pod], fix, ..DelayCause::default() })
+            }
         }
     }
 
     /// Records the pods that the drain refuses before its first eviction.
-    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[PodId], options: &DrainStep) {
+    pub(super) fn note_refusals(&mut self, cluster: &ForecastCluster, pods: &[PodId], options: &DrainStep) {
         let rules = [(options.emptydir, allow_emptydir()), (options.unmanaged, allow_unmanaged())];
         for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
             for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
@@ -69,7 +71,7 @@ impl Record {
     }
 
     /// Returns what slows the drain down.
-    fn delays(&self, cluster: &Cluster) -> Vec<String> {
+    fn delays(&self, cluster: &ForecastCluster) -> Vec<String> {
         let mut texts: Vec<String> =
             self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
         if let Some(app) = self.paused_by {
@@ -88,7 +90,7 @@ impl Record {
         };
         let whys: BTreeSet<&str> = self.short.values().map(|shortage| shortage.why.as_str()).collect();
         for why in whys.into_iter().filter(|why| !why.is_empty()) {
-            texts.push(Reason::from(waiting).because(why).to_string());
+            texts.push(WaitReason::from(waiting).because(why).to_string());
         }
 
         if self.grace >= LONG_GRACE {
@@ -100,7 +102,7 @@ impl Record {
         texts
     }
 
-    fn conclude(mut self, cluster: &Cluster) -> DrainForecast {
+    fn conclude(mut self, cluster: &ForecastCluster) -> DrainForecast {
         self.forecast.waits_ms += self.surge_ms;
         if self.forecast.verdict == DrainVerdict::Blocked {
             self.forecast.ms = 0;
@@ -108,7 +110,7 @@ impl Record {
             self.forecast.ms += self.grace * 1000;
             for text in self.delays(cluster) {
                 self.forecast.verdict = DrainVerdict::Slow;
-                self.forecast.causes.push(Cause { text, ..Cause::default() });
+                self.forecast.causes.push(DelayCause { text, ..DelayCause::default() });
             }
         }
 
@@ -117,11 +119,11 @@ impl Record {
 }
 
 impl Timeline {
-    /// Records that an application is short of pods during a drain, and returns this shortage.
-    pub(super) fn note_shortage(&mut self, record: DrainId, app: AppId) -> &mut Shortage {
+    /// Records that a workload is short of pods during a drain, and returns this shortage.
+    pub(super) fn note_shortage(&mut self, record: DrainId, app: AppId) -> &mut ForecastShortage {
         let counts = &self.cluster.apps[app];
-        let shortage = self.records[record].short.entry(app).or_insert_with(|| Shortage {
-            application: counts.name.clone(),
+        let shortage = self.records[record].short.entry(app).or_insert_with(|| ForecastShortage {
+            workload: counts.name.clone(),
             ready: counts.ready,
             wanted: counts.size(),
             why: String::new(),
@@ -139,7 +141,7 @@ impl Timeline {
         std::mem::take(&mut self.records).into_iter().map(|record| record.conclude(&self.cluster)).collect()
     }
 
-    /// Finds the applications that are still short of pods after the run, because a drained node stays cordoned.
+    /// Finds the workloads that are still short of pods after the run, because a drained node stays cordoned.
     fn note_cordoned(&mut self) {
         let mut cordoned: BTreeMap<NodeId, String> = BTreeMap::new();
         for record in &self.records {

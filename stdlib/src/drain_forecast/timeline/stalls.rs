@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::pods::no_answer;
 use super::{Drain, Pause, Timeline};
 use crate::drain_forecast::budget::Loosening;
-use crate::drain_forecast::cluster::{Cluster, existing};
+use crate::drain_forecast::cluster::{ForecastCluster, existing};
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
-use crate::drain_forecast::{DrainVerdict, Obstacle};
+use crate::drain_forecast::{DrainObstacle, DrainVerdict};
 
 /// The fix for a virtual machine that has no node to migrate to.
 pub(in crate::drain_forecast) const NO_TARGET: &str =
@@ -27,7 +27,7 @@ pub(in crate::drain_forecast) struct BlockedPods {
     /// Whether the budgets wait for pods that find no node.
     pub(in crate::drain_forecast) lacks_room: bool,
     /// What keeps them, unless it may pass by itself.
-    pub(in crate::drain_forecast) obstacle: Option<Obstacle>,
+    pub(in crate::drain_forecast) obstacle: Option<DrainObstacle>,
     /// Whether the setting `surge` would start their new pods first.
     pub(in crate::drain_forecast) could_surge: bool,
     /// The smallest change that releases them, if they have only one budget.
@@ -56,12 +56,12 @@ impl Timeline {
             (Some(drain), _) if drain.is_cordoned => self.remove_kept_pods(node, drain),
             // It has given way to another drain, and now starts again.
             (Some(drain), _) if drain.follows.is_some() => drain.follows = None,
-            // It cannot begin, because it would take the last ready pod of an application.
+            // It cannot begin, because it would take the last ready pod of a workload.
             (Some(_), Some(app)) if self.cluster.apps[app].has_last_pod() => {
                 self.cluster.apps[app].may_stop = true;
                 self.note_pause(app, Pause::LastPod, node);
             }
-            // It cannot begin, because an application lacks pods.
+            // It cannot begin, because a workload lacks pods.
             (Some(drain), awaited) => {
                 self.cordon(node, drain);
                 if let Some(app) = awaited {
@@ -69,7 +69,7 @@ impl Timeline {
                     self.note_pause(app, Pause::NoNode, node);
                 }
             }
-            // The node is back, but an application does not recover. Its current size becomes the normal one.
+            // The node is back, but a workload does not recover. Its current size becomes the normal one.
             (None, Some(app)) => {
                 self.cluster.apps[app].need = self.counts(app).steady as usize;
                 let is_back = !self.cluster.placement.nodes[node].is_out;
@@ -269,7 +269,7 @@ impl Timeline {
         order.retain(|pod| self.cluster.silent_webhook(*pod, &answering).is_none());
 
         // Place them all again. The budget loses those of its pods that find no node.
-        let Cluster { placement, pods: all, budgets, .. } = &mut self.cluster;
+        let ForecastCluster { placement, pods: all, budgets, .. } = &mut self.cluster;
         let order: Vec<_> = order.into_iter().map(|pod| (pod, &all[pod].demand, all[pod].node)).collect();
         let found = placement.movable(&order).into_iter().filter(|pod| all[*pod].counts_for(budget)).count();
         (budgets[budget].healthy - own.len() as i32 + found as i32, found > 0)
@@ -277,7 +277,7 @@ impl Timeline {
 
     /// Uncordons the nodes whose drain keeps the first waiting drain from its end. Returns whether there were any.
     fn give_way(&mut self) -> bool {
-        // Find the drains that keep a pod because a new pod of its application finds no node.
+        // Find the drains that keep a pod because a new pod of its workload finds no node.
         let mut kept = Vec::new();
         for (node, task) in &self.tasks {
             if let Some(drain) = &task.drain

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::fixture::Fixture;
-use crate::testing::servers::{self, READYZ, State};
+use crate::testing::servers::{self, READYZ, ServerState};
 
 const KUBECTL: &str = "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
     --tls-server-name=kubernetes --request-timeout=5s get --raw=/readyz";
@@ -21,69 +21,83 @@ fn inventory(names: &[&str], etcd: bool) -> Inventory {
 }
 
 /// Returns the problems of all servers. `down` is the node that the API shows as not ready.
-async fn found(fixture: &Fixture, inventory: &Inventory, down: &str) -> Vec<(Severity, String)> {
+async fn found(fixture: &Fixture, inventory: &Inventory, down: &str) -> Vec<(ServerSeverity, String)> {
     let nodes: Vec<&Node> = inventory.nodes.values().collect();
     let view = ApiView { answers: true, is_down: &|node| node.name == down };
     let problems = ask(&fixture.ports(None), inventory, &nodes, &view).await;
     problems.into_values().map(|problem| (problem.severity, problem.reason.to_string())).collect()
 }
 
-async fn of_three(states: [State; 3], down: &str) -> Vec<(Severity, String)> {
+async fn of_three(states: [ServerState; 3], down: &str) -> Vec<(ServerSeverity, String)> {
     let names = ["cp1", "cp2", "cp3"];
     let fixture = servers::with(&Vec::from_iter(names.into_iter().zip(states)));
     found(&fixture, &inventory(&names, true), down).await
 }
 
-async fn severities(states: [State; 3]) -> Vec<Severity> {
+async fn severities(states: [ServerState; 3]) -> Vec<ServerSeverity> {
     of_three(states, "").await.into_iter().map(|(severity, _)| severity).collect()
 }
 
 #[tokio::test]
 async fn each_server_answers_for_itself() {
-    assert_eq!(severities([State::Healthy; 3]).await, []);
+    assert_eq!(severities([ServerState::Healthy; 3]).await, []);
     for (state, severity, reason) in [
-        (State::StoppedMember, Severity::Member, "etcd on cp3 is not ready <- etcd is not running on cp3"),
-        (State::FailingMember, Severity::Member, "etcd on cp3 is not ready <- context deadline exceeded"),
-        (State::FailingApiServer, Severity::ApiServer, "kube-apiserver on cp3 is not ready <- https://"),
-        (State::NoSudo, Severity::Unknown, "kup cannot check etcd on cp3 <- "),
-        (State::Unreachable, Severity::Unknown, "etcd on cp3 is not ready <- cannot reach cp3"),
+        (
+            ServerState::StoppedMember,
+            ServerSeverity::Member,
+            "etcd on cp3 is not ready <- etcd is not running on cp3",
+        ),
+        (
+            ServerState::FailingMember,
+            ServerSeverity::Member,
+            "etcd on cp3 is not ready <- context deadline exceeded",
+        ),
+        (
+            ServerState::FailingApiServer,
+            ServerSeverity::ApiServer,
+            "kube-apiserver on cp3 is not ready <- https://",
+        ),
+        (ServerState::NoSudo, ServerSeverity::Unknown, "kup cannot check etcd on cp3 <- "),
+        (ServerState::Unreachable, ServerSeverity::Unknown, "etcd on cp3 is not ready <- cannot reach cp3"),
     ] {
-        let found = of_three([State::Healthy, State::Healthy, state], "").await;
+        let found = of_three([ServerState::Healthy, ServerState::Healthy, state], "").await;
         assert!(found.len() == 1 && found[0].0 == severity && found[0].1.starts_with(reason), "{found:?}");
     }
 }
 
 #[tokio::test]
 async fn a_host_is_lost_if_neither_kup_nor_the_api_hears_from_it() {
-    let found = of_three([State::Healthy, State::Healthy, State::Unreachable], "cp3").await;
-    assert_eq!(found, [(Severity::Member, "cp3 is not ready".to_string())]);
+    let found = of_three([ServerState::Healthy, ServerState::Healthy, ServerState::Unreachable], "cp3").await;
+    assert_eq!(found, [(ServerSeverity::Member, "cp3 is not ready".to_string())]);
 }
 
 #[tokio::test]
 async fn a_member_is_not_broken_because_etcd_as_a_whole_fails() {
-    assert_eq!(severities([State::NoQuorum; 3]).await, [Severity::Etcd; 3]);
-    assert_eq!(severities([State::Alarm; 3]).await, [Severity::Etcd; 3]);
+    assert_eq!(severities([ServerState::NoQuorum; 3]).await, [ServerSeverity::Etcd; 3]);
+    assert_eq!(severities([ServerState::Alarm; 3]).await, [ServerSeverity::Etcd; 3]);
 }
 
 #[tokio::test]
 async fn answers_that_contradict_a_working_api_prove_nothing() {
-    assert_eq!(severities([State::StoppedMember; 3]).await, [Severity::Unknown; 3]);
-    assert_eq!(severities([State::FailingMember; 3]).await, [Severity::Unknown; 3]);
+    assert_eq!(severities([ServerState::StoppedMember; 3]).await, [ServerSeverity::Unknown; 3]);
+    assert_eq!(severities([ServerState::FailingMember; 3]).await, [ServerSeverity::Unknown; 3]);
     let silent = Fixture::default().on("cp1").says(READYZ, "000").on("cp2").says(READYZ, "000");
     let found = found(&silent, &inventory(&["cp1", "cp2"], false), "").await;
     assert!(
-        found.len() == 2 && found.iter().all(|(severity, _)| *severity == Severity::Unknown),
+        found.len() == 2 && found.iter().all(|(severity, _)| *severity == ServerSeverity::Unknown),
         "{found:?}"
     );
 }
 
 #[tokio::test]
 async fn a_member_on_an_unknown_host_counts() {
-    let with = |state| servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("old", state)]);
+    let with = |state| {
+        servers::with(&[("cp1", ServerState::Healthy), ("cp2", ServerState::Healthy), ("old", state)])
+    };
     let inventory = inventory(&["cp1", "cp2"], true);
-    assert_eq!(found(&with(State::Healthy), &inventory, "").await, []);
-    let lost = (Severity::Member, "etcd member old is not ready".to_string());
-    assert_eq!(found(&with(State::Unreachable), &inventory, "").await, [lost]);
+    assert_eq!(found(&with(ServerState::Healthy), &inventory, "").await, []);
+    let lost = (ServerSeverity::Member, "etcd member old is not ready".to_string());
+    assert_eq!(found(&with(ServerState::Unreachable), &inventory, "").await, [lost]);
 }
 
 #[tokio::test]
@@ -104,10 +118,13 @@ async fn kubectl_asks_if_curl_is_missing_or_refused() {
     let refused = || without_curl().says(READYZ, "401");
     let error = "Error from server (InternalError): [-]etcd failed\n";
     assert_eq!(found(&without_curl().says(KUBECTL, "ok"), &inventory, "").await, []);
-    assert_eq!(found(&refused().ends(KUBECTL, 1, "", error), &inventory, "").await[0].0, Severity::ApiServer);
+    assert_eq!(
+        found(&refused().ends(KUBECTL, 1, "", error), &inventory, "").await[0].0,
+        ServerSeverity::ApiServer
+    );
     assert_eq!(found(&refused(), &inventory, "").await, [], "the server is up, and nothing shows more");
     let (severity, reason) = found(&without_curl(), &inventory, "").await.remove(0);
-    assert!(severity == Severity::Unknown && reason.contains("; install it"), "{reason}");
+    assert!(severity == ServerSeverity::Unknown && reason.contains("; install it"), "{reason}");
 }
 
 #[test]

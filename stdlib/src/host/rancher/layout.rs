@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use runtime::port::Command;
 use serde_json::Value as Json;
 
-use super::Distribution;
+use super::RancherDistribution;
 use crate::document;
 use crate::host::{Host, binary, systemd};
 use crate::verb::Result;
@@ -24,7 +24,7 @@ type Settings = BTreeMap<&'static str, String>;
 
 /// The places of a node.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Layout {
+pub struct RancherLayout {
     /// The configuration file. A folder with the same name and `.d` can have more.
     pub config: String,
     /// The folder of all data.
@@ -37,9 +37,9 @@ pub struct Layout {
     pub flags: Vec<String>,
 }
 
-impl Layout {
+impl RancherLayout {
     /// Reads the settings of a node.
-    pub async fn read(distribution: &Distribution, host: &Host) -> Result<Layout> {
+    pub async fn read(distribution: &RancherDistribution, host: &Host) -> Result<RancherLayout> {
         let name = distribution.name;
         let unit = distribution.unit(host);
         let of_flags = flags(&host.ask(systemd::show(unit, "ExecStart")).await?);
@@ -60,10 +60,10 @@ impl Layout {
         }
 
         settings.extend(of_flags);
-        Ok(Layout::of(name, config, &settings))
+        Ok(RancherLayout::of(name, config, &settings))
     }
 
-    fn of(name: &str, config: String, settings: &Settings) -> Layout {
+    fn of(name: &str, config: String, settings: &Settings) -> RancherLayout {
         let mut flags = Vec::new();
         let mut folder = |setting: &str, flag: &str| {
             let value = settings.get(setting).filter(|value| !value.is_empty())?.trim_end_matches('/');
@@ -80,7 +80,7 @@ impl Layout {
                 endpoint.strip_prefix("sqlite://").and_then(|rest| rest.split('?').next()).map(str::to_string)
             }
         };
-        Layout { config, data, snapshots, sqlite, flags }
+        RancherLayout { config, data, snapshots, sqlite, flags }
     }
 
     /// Returns the file with the token of the cluster. A restore needs it.
@@ -147,11 +147,11 @@ mod tests {
     use crate::host::rancher::K3S;
     use crate::testing::fixture::Fixture;
 
-    async fn layout(fixture: Fixture, flags: &str) -> Layout {
+    async fn layout(fixture: Fixture, flags: &str) -> RancherLayout {
         let shown =
             format!("ExecStart={{ path=/usr/local/bin/k3s ; argv[]=/usr/local/bin/k3s server {flags} ; }}\n");
         let fixture = fixture.says("systemctl show k3s-agent -p ExecStart", &shown);
-        Layout::read(&K3S, &Host::of(&fixture.step(&[])).unwrap()).await.unwrap()
+        RancherLayout::read(&K3S, &Host::of(&fixture.step(&[])).unwrap()).await.unwrap()
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use dsl::value::Version;
 use engine::inventory::Node;
-use engine::problem::{Failure, Reason};
+use engine::problem::{Failure, WaitReason};
 use runtime::action::Context;
 use runtime::port::{Command, Output, ShellError};
 
@@ -15,7 +15,7 @@ pub mod layout;
 
 /// One of the two distributions.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Distribution {
+pub struct RancherDistribution {
     /// The name of the distribution and its binary.
     pub name: &'static str,
     /// The ending of its versions, without the number.
@@ -31,7 +31,7 @@ pub struct Distribution {
 }
 
 /// k3s: <https://docs.k3s.io/upgrades/manual>
-pub const K3S: Distribution = Distribution {
+pub const K3S: RancherDistribution = RancherDistribution {
     name: "k3s",
     mark: "+k3s",
     server: "k3s",
@@ -41,7 +41,7 @@ pub const K3S: Distribution = Distribution {
 };
 
 /// RKE2: <https://docs.rke2.io/upgrades/manual_upgrade>
-pub const RKE2: Distribution = Distribution {
+pub const RKE2: RancherDistribution = RancherDistribution {
     name: "rke2",
     mark: "+rke2r",
     server: "rke2-server",
@@ -51,7 +51,7 @@ pub const RKE2: Distribution = Distribution {
 };
 
 /// Returns the distribution of a node, if it is one of the two. The version of its kubelet shows it.
-pub(crate) fn distribution(node: &Node) -> Option<&'static Distribution> {
+pub(crate) fn distribution(node: &Node) -> Option<&'static RancherDistribution> {
     let version = node.kubelet.as_ref()?;
     [&K3S, &RKE2].into_iter().find(|distribution| version.vendor.starts_with(distribution.mark))
 }
@@ -62,7 +62,7 @@ pub(crate) fn kubelet_unit(host: &Host) -> &'static str {
 }
 
 /// The files of a release for one CPU architecture.
-pub struct Release {
+pub struct RancherRelease {
     /// The URL of the binary.
     pub binary: String,
     /// The URL of the list of hashes.
@@ -71,7 +71,7 @@ pub struct Release {
     pub asset: String,
 }
 
-impl Distribution {
+impl RancherDistribution {
     /// Returns the version in an argument. Fails if it is not a version of this distribution, such as `v1.34.2+k3s1`.
     pub fn version(&self, cx: &Context, name: &str) -> Result<Version> {
         let version = args::version(cx, name)?;
@@ -99,7 +99,7 @@ impl Distribution {
     }
 
     /// Returns the files of a release for a node. `from` is the URL of the folder with all releases.
-    pub fn release(&self, from: &str, version: &Version, host: &Host) -> Release {
+    pub fn release(&self, from: &str, version: &Version, host: &Host) -> RancherRelease {
         let arch = binary::arch(host);
         let asset = match (self.name, arch) {
             ("k3s", "amd64") => "k3s".to_string(),
@@ -108,7 +108,11 @@ impl Distribution {
             (name, arch) => format!("{name}.linux-{arch}"),
         };
         let base = format!("{}/{}", from.trim_end_matches('/'), version.to_string().replace('+', "%2B"));
-        Release { binary: format!("{base}/{asset}"), hashes: format!("{base}/sha256sum-{arch}.txt"), asset }
+        RancherRelease {
+            binary: format!("{base}/{asset}"),
+            hashes: format!("{base}/sha256sum-{arch}.txt"),
+            asset,
+        }
     }
 
     /// Requests `/readyz` from the apiserver on a server.
@@ -119,11 +123,11 @@ impl Distribution {
     }
 
     /// Queries the apiserver on a server. Returns `None` if it is ready.
-    pub async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
+    pub async fn unready(&self, host: &Host, binary: &str) -> Option<WaitReason> {
         match self.ask_readyz(host, binary).await {
             Ok(output) if output.ok() => None,
             Ok(output) => {
-                let reason = Reason::from(format!("the API server on {} is not ready", host.name));
+                let reason = WaitReason::from(format!("the API server on {} is not ready", host.name));
                 Some(reason.because(failure::tail(&output.stderr).lines().last().unwrap_or_default()))
             }
             Err(_) => Some(host.no_answer()),
@@ -137,7 +141,7 @@ mod tests {
     use crate::testing::fixture::Fixture;
     use dsl::value::Value;
 
-    fn version(distribution: &Distribution, text: &str) -> Result<Version, String> {
+    fn version(distribution: &RancherDistribution, text: &str) -> Result<Version, String> {
         let cx = Fixture::default().step(&[("version", Value::Version(text.parse().unwrap()))]);
         distribution
             .version(&cx, "version")

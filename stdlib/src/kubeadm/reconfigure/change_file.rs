@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_without_entries_leaves_out_all_of_them() {
+    fn a_key_without_entries_excludes_all_of_them() {
         let stored = json!({ "server": flags(&[("encryption", Some("a"))]), "port": 1 });
         for changes in
             [json!({ "server": { "args": null }, "port": null }), json!({ "server": null, "port": null })]

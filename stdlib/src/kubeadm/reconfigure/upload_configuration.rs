@@ -275,7 +275,7 @@ mod tests {
             text: String::new(),
             value: documents(NOW).unwrap().remove(0),
             annotation: None,
-            way_back: None,
+            rollback_window: None,
         };
         assert_eq!(map["metadata"]["annotations"][REFLECTED], kept.reflection().to_string());
         assert!(matches!(UPLOAD.check(&cx).await, Ok(Check::Done(_))));

@@ -7,7 +7,7 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::args;
-use crate::components::etcd::cluster::{Etcd, ListedMember};
+use crate::components::etcd::cluster::{EtcdClient, ListedMember};
 use crate::host::Host;
 use crate::verb::{Result, done, needs};
 
@@ -17,7 +17,7 @@ pub(crate) struct EtcdRemoveMember;
 impl Action for EtcdRemoveMember {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let node = args::node_of(cx)?;
-        let etcd = Etcd::on(&other(cx, node)?).await?;
+        let etcd = EtcdClient::on(&other(cx, node)?).await?;
         let Some((_, left)) = leaving(&etcd, node).await? else {
             return Ok(done(format!("etcd has no member {node}")));
         };
@@ -26,7 +26,7 @@ impl Action for EtcdRemoveMember {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let node = args::node_of(cx)?;
-        let etcd = Etcd::on(&other(cx, node)?).await?;
+        let etcd = EtcdClient::on(&other(cx, node)?).await?;
         if let Some((id, _)) = leaving(&etcd, node).await? {
             // etcdctl expects the member ID in hexadecimal.
             etcd.change("etcdctl", &["member", "remove", &format!("{id:x}")]).await?;
@@ -37,7 +37,7 @@ impl Action for EtcdRemoveMember {
 
 /// Returns the ID of a node's member and the number of remaining members, or `None` if the node has
 /// no member. Fails if the remaining members would have no quorum.
-async fn leaving(etcd: &Etcd, node: &str) -> Result<Option<(u64, usize)>> {
+async fn leaving(etcd: &EtcdClient, node: &str) -> Result<Option<(u64, usize)>> {
     let members = etcd.members().await?;
     let Some(member) = members.iter().find(|member| member.name == node) else { return Ok(None) };
     let left: Vec<&ListedMember> = members.iter().filter(|other| other.id != member.id).collect();

@@ -32,16 +32,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
     }
     distance?;
-    let left_out = left_out_nodes(&cluster, &cx.inventory.excluded, &to)?;
+    let excluded = excluded_nodes(&cluster, &cx.inventory.excluded, &to)?;
     let text = format!("the control plane can be downgraded to {to}; etcd is not downgraded");
-    Ok(Note::from(text).with_warnings(left_out.into_iter().chain(installer::warnings(&cx.inventory, &to))))
+    Ok(Note::from(text).with_warnings(excluded.into_iter().chain(installer::warnings(&cx.inventory, &to))))
 }
 
 /// Checks that no left-out node runs a kubelet that would be newer than the apiservers. Returns a warning for each such node
 /// that is down.
-fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Result<Vec<String>> {
+fn excluded_nodes(cluster: &Inventory, excluded: &[String], to: &Version) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
-    for node in left_out.iter().filter_map(|name| cluster.nodes.get(name)) {
+    for node in excluded.iter().filter_map(|name| cluster.nodes.get(name)) {
         let Some(kubelet) = node.kubelet.as_ref().filter(|kubelet| kubelet.minor() > to.minor()) else {
             continue;
         };
@@ -55,7 +55,7 @@ fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Res
         if node.ready {
             let text =
                 format!("{name} is excluded, but its kubelet {kubelet} would be newer than the API servers");
-            let others = left_out.iter().filter(|other| *other != name).map(|other| other.to_string());
+            let others = excluded.iter().filter(|other| *other != name).map(|other| other.to_string());
             let hint = Advice::new("include it, or downgrade it first: ", back(others.collect()), "");
             let never = "Kubernetes does not support it".to_string();
             return Err(Failure::of(vec![Finding { never, ..nameless(text).with_hint(hint) }]));

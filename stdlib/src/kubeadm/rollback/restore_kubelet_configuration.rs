@@ -9,7 +9,7 @@ use dsl::value::{Value, Version};
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::host::binary::version_of;
-use crate::host::{FOLDER, Host, freshness};
+use crate::host::{FOLDER, Host, needs_restart};
 use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
 use crate::kubeadm::reconfigure::write_kubelet_configuration::current;
 use crate::node::restart_kubelet::running_version;
@@ -107,7 +107,7 @@ impl Upgrade {
         let kubeadm = file.unwrap_or("/usr/bin/kubeadm");
         let mut paths = vec![kubeadm, CONFIG];
         paths.extend(backups.iter().map(String::as_str));
-        let times = freshness::change_times(host, &paths).await?;
+        let times = needs_restart::change_times(host, &paths).await?;
         let time = |wanted: &str| times.iter().find(|(_, path)| path == wanted).map(|(time, _)| *time);
         let Some(installed) = time(kubeadm) else { return Ok(None) };
 

@@ -14,7 +14,7 @@ use crate::args;
 use crate::components::settings::Kubelet;
 use crate::finding::REMOVED_FLAG;
 use crate::host::Host;
-use crate::packages::downloaded::{Answer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, Downloaded};
 use crate::release::removed_flags;
 use crate::verb::Result;
 
@@ -79,9 +79,9 @@ async fn ask(cx: &Context) -> Result<Vec<String>> {
     // The kubelet names only its first problem.
     loop {
         let said = match program.ask(&host, &arguments(&flags), "").await? {
-            Answer::Accepted(_) => break,
-            Answer::Refused(said) => said,
-            Answer::Unasked(warning) => {
+            BinaryAnswer::Accepted(_) => break,
+            BinaryAnswer::Refused(said) => said,
+            BinaryAnswer::Unasked(warning) => {
                 warnings.push(warning);
                 break;
             }

@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::etcd::releases::{self, SETTING};
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::{Host, background};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::registry;
-use crate::kubeadm::upgrade::{Component, download_images};
+use crate::kubeadm::upgrade::{ControlPlanePod, download_images};
 use crate::verb::{Result, done, needs, needs_with, pending, with_fields};
 use crate::{api, args, document, handle, release};
 
@@ -254,7 +254,7 @@ struct Images {
     new: String,
 }
 
-fn runs(pod: &Component, release: &Version) -> bool {
+fn runs(pod: &ControlPlanePod, release: &Version) -> bool {
     pod.version.as_ref().is_some_and(|version| version.release() == *release)
 }
 
@@ -287,7 +287,7 @@ impl Action for PatchMember {
 
         if patch != member.release {
             // The quorum needs the other members while this one restarts.
-            Etcd::on(&host).await?.healthy().await?;
+            EtcdClient::on(&host).await?.healthy().await?;
             member.set_image(&host, &with_release(&member.image, &patch)).await?;
         }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dsl::value::{Minor, Value, Version};
-use engine::problem::{Advice, Class, Culprit, Failure, Remedy};
+use engine::problem::{Advice, Class, Failure, Remedy, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Context, Progress, Verb, verb};
 use runtime::failed_read::OrLog;
@@ -13,12 +13,12 @@ use runtime::port::{Command, Output};
 use crate::args::{KubeadmApplyArgs, VerbArgs};
 use crate::checks::check;
 use crate::components::configuration::CLUSTER;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::components::installers;
 use crate::host::background::{self, Unit};
-use crate::host::cause::{decisive_line, quoted};
+use crate::host::log_cause::{decisive_line, quoted};
 use crate::host::{Host, failure, pod_log, unit_log};
-use crate::kubeadm::options::{self, Options, Upgrade};
+use crate::kubeadm::options::{self, Options, UpgradeCommand};
 use crate::kubeadm::warnings::{self, KeepWarnings};
 use crate::kubeadm::{emulation, installer, set_version};
 use crate::node::service::closed_port::{self, ClosedPort};
@@ -30,14 +30,14 @@ use crate::{api, scripts};
 pub(crate) mod addons;
 mod ask_kubelet;
 mod certs_renew;
-mod check_way_back;
+mod check_rollback_window;
 pub(super) mod download_images;
 mod download_packages;
 mod etcd_last;
 mod etcd_patch;
 mod evidence;
+pub(crate) mod graceful_shutdown;
 mod new_pods;
-pub(crate) mod smooth;
 mod upgrade_apply;
 mod upgrade_node;
 mod upgrade_plan;
@@ -52,7 +52,7 @@ const PROXY_PHASE: &str = "addon/kube-proxy";
 /// Returns the actions of the native verbs.
 pub(super) fn verbs() -> Vec<Verb> {
     vec![
-        check("check way back", |cx| Box::pin(check_way_back::check(cx))),
+        check("check way back", |cx| Box::pin(check_rollback_window::check(cx))),
         verb(
             "download packages",
             ask_kubelet::ThenAskKubelet(BySource {
@@ -76,7 +76,7 @@ pub(super) fn verbs() -> Vec<Verb> {
 const MOST_ATTEMPTS: u32 = 16;
 
 /// A static pod of a control plane node.
-pub(crate) struct Component {
+pub(crate) struct ControlPlanePod {
     /// The name of the component, e.g. `kube-apiserver`.
     pub(crate) name: String,
     /// The node on which it runs.
@@ -92,10 +92,10 @@ pub(crate) struct Component {
 }
 
 /// Returns the static pods of all control plane nodes.
-pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>> {
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ControlPlanePod>> {
     let component = |pod: &Pod| {
         let name = api::component(pod)?;
-        Some(Component {
+        Some(ControlPlanePod {
             name: name.to_string(),
             node: api::node_name(pod).map(str::to_string),
             version: api::image_version(pod, name),
@@ -108,7 +108,7 @@ pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<Component>> {
 }
 
 /// Returns the static pods of a node.
-pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<Component>> {
+pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<ControlPlanePod>> {
     Ok(static_pods(kube).await?.into_iter().filter(|pod| pod.node.as_deref() == Some(node)).collect())
 }
 
@@ -142,12 +142,13 @@ pub(super) async fn node_lacks(
     if !options.emulate && etcd_last::is_unfinished(cx, host, &cluster).await? {
         return Ok(Some("etcd is not upgraded yet".to_string()));
     }
-    let lacks_flags = options.smooth && smooth::is_missing(cx, host, options, &cluster).await?;
-    Ok(lacks_flags.then(|| NOT_SMOOTH.to_string()))
+    let lacks_flags =
+        options.graceful_shutdown && graceful_shutdown::is_missing(cx, host, options, &cluster).await?;
+    Ok(lacks_flags.then(|| NOT_GRACEFUL.to_string()))
 }
 
 /// The state of a node that has the version of the cluster, and only lacks flags.
-pub(super) const NOT_SMOOTH: &str = "without the `graceful_shutdown` flags";
+pub(super) const NOT_GRACEFUL: &str = "without the `graceful_shutdown` flags";
 
 /// Does the same for all that the API shows.
 async fn pods_lack(
@@ -160,12 +161,16 @@ async fn pods_lack(
     for name in VERSIONED {
         let lacks = match components.iter().find(|component| component.name == name) {
             None => format!("no {name}"),
-            Some(Component { version: None, .. }) => format!("{name} with a custom image"),
-            Some(Component { version: Some(other), .. }) if other != target => format!("{name} {other}"),
-            Some(Component { emulates: Some(old), .. }) if !options.emulate && *old < target.minor() => {
+            Some(ControlPlanePod { version: None, .. }) => format!("{name} with a custom image"),
+            Some(ControlPlanePod { version: Some(other), .. }) if other != target => {
+                format!("{name} {other}")
+            }
+            Some(ControlPlanePod { emulates: Some(old), .. })
+                if !options.emulate && *old < target.minor() =>
+            {
                 format!("{name} emulating {old}")
             }
-            Some(Component { ready: false, .. }) => format!("{name} is not Ready"),
+            Some(ControlPlanePod { ready: false, .. }) => format!("{name} is not Ready"),
             Some(_) => continue,
         };
         return Ok(Some(lacks));
@@ -197,8 +202,8 @@ async fn old_proxy(
 /// Returns whether the apiservers of all other nodes run the target version.
 async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool> {
     let is_other_server =
-        |pod: &&Component| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
-    let is_upgraded = |pod: &Component| {
+        |pod: &&ControlPlanePod| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
+    let is_upgraded = |pod: &ControlPlanePod| {
         pod.version.as_ref() == Some(target) && pod.emulates.is_none_or(|old| old >= target.minor())
     };
     Ok(static_pods(kube).await?.iter().filter(is_other_server).all(is_upgraded))
@@ -215,8 +220,8 @@ pub(crate) async fn prepare(
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     emulation::configure(&kube, options.emulate.then(|| emulation::before(target)), &cx.run_id).await?;
-    if options.smooth {
-        smooth::configure(cx, options).await?;
+    if options.graceful_shutdown {
+        graceful_shutdown::configure(cx, options).await?;
     }
     // kube-proxy must not be newer than the version that an apiserver emulates, but kubeadm only looks at the images.
     let is_older = |minor: Minor| minor < target.minor();
@@ -281,7 +286,7 @@ pub(crate) async fn fits(host: &Host, target: &Version) -> Result<()> {
     Err(Failure::last(text).with_hint(hint))
 }
 
-impl Upgrade {
+impl UpgradeCommand {
     /// Starts kubeadm as a detached command.
     pub(crate) async fn begin(
         self,
@@ -299,8 +304,8 @@ impl Upgrade {
         let command = etcd_last::command(cx, host, options, &cluster, argv).await?;
         let old = OldServer::find(cx, host).await;
         let port = match self {
-            Upgrade::Apply => ClosedPort::find(cx, host, &KubeadmApplyArgs::of(cx)?).await,
-            Upgrade::Node => None,
+            UpgradeCommand::Apply => ClosedPort::find(cx, host, &KubeadmApplyArgs::of(cx)?).await,
+            UpgradeCommand::Node => None,
         };
 
         let mut handle = background::begin(cx, host, &command).await?;
@@ -373,7 +378,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
         return failure;
     }
     let look = async {
-        let etcd = Etcd::on(host).await?;
+        let etcd = EtcdClient::on(host).await?;
         let members = etcd.members().await?;
         etcd.unhealthy_members(&members).await
     };
@@ -390,7 +395,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     );
     let hint = Advice::new(&text, Remedy::run("std/node-replace", &set), "");
     // The member of a lost node does not come back by itself.
-    Failure { message, hint, busy: false, ..failure }.blaming(Culprit::node(name))
+    Failure { message, hint, busy: false, ..failure }.blaming(RootCause::node(name))
 }
 
 /// kubeadm prints this if the only member of etcd does not start. Without etcd, the API cannot show the new pod.
@@ -451,8 +456,8 @@ fn is_repeatable(said: &str) -> bool {
 
 /// Limits the automatic retries of kubeadm on a control plane node to one, not counting failures in
 /// its preflight. After that, the user decides whether to continue.
-fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: Upgrade, failure: Failure) -> Failure {
-    let is_control_plane = upgrade == Upgrade::Apply || host.is_control_plane();
+fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: UpgradeCommand, failure: Failure) -> Failure {
+    let is_control_plane = upgrade == UpgradeCommand::Apply || host.is_control_plane();
     if !is_control_plane || cx.attempt == 1 || failure.class == Class::Final {
         return failure;
     }

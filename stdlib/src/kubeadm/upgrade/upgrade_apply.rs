@@ -8,7 +8,7 @@ use runtime::download::Download;
 
 use crate::components::configuration::CLUSTER;
 use crate::host::{Host, background};
-use crate::kubeadm::options::{Options, Upgrade};
+use crate::kubeadm::options::{Options, UpgradeCommand};
 use crate::kubeadm::restore_static_pods;
 use crate::kubeadm::upgrade::{self, download_images, evidence};
 use crate::verb::{Result, done, needs_with, with_fields};
@@ -30,7 +30,7 @@ impl Action for KubeadmApply {
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;
         let options = Options::of(cx)?;
-        options.words(Upgrade::Apply, target.minor())?;
+        options.words(UpgradeCommand::Apply, target.minor())?;
         let configured = upgrade::configured(&kube).await?;
         let now = match configured == target {
             true => upgrade::lacks(cx, &host, &target, &options).await?,
@@ -58,7 +58,7 @@ impl Action for KubeadmApply {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        Upgrade::Apply.follow(cx, handle, Value::Version(args::version(cx, "to")?)).await
+        UpgradeCommand::Apply.follow(cx, handle, Value::Version(args::version(cx, "to")?)).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
@@ -67,7 +67,7 @@ impl Action for KubeadmApply {
         let Some(old) = text(CONFIGURATION) else { return Ok(()) };
         let kube = api::client(&cx.ports)?;
         CLUSTER.write(&kube, old, text(REFLECTED)).await?;
-        CLUSTER.set_way_back(&kube, None).await
+        CLUSTER.set_rollback_window(&kube, None).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -92,8 +92,8 @@ async fn begin(cx: &Context, before: &Value) -> Result<Progress> {
     let mut words = vec![target.to_string(), "--yes".to_string()];
     // `check version skew` has asked for `candidates=allow`. This option also covers alpha and beta versions.
     words.extend(target.is_prerelease().then(|| "--allow-experimental-upgrades".to_string()));
-    words.extend(options.words(Upgrade::Apply, target.minor())?);
-    Upgrade::Apply.begin(cx, &host, &options, words).await
+    words.extend(options.words(UpgradeCommand::Apply, target.minor())?);
+    UpgradeCommand::Apply.begin(cx, &host, &options, words).await
 }
 
 /// Returns whether the static pods and the kubelet of a node are upgraded, so that only kube-proxy can be old.
@@ -203,10 +203,10 @@ mod tests {
         assert!(!fixture.sent().contains("kubeadm upgrade"));
         assert_eq!(configuration(), old);
         // Another run has started the same upgrade again.
-        CLUSTER.set_way_back(&fixture.cluster.client(), Some("r2")).await.unwrap();
+        CLUSTER.set_rollback_window(&fixture.cluster.client(), Some("r2")).await.unwrap();
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();
         assert_eq!(failure.message, "run r2 continued this upgrade, so this run cannot roll it back");
-        CLUSTER.set_way_back(&fixture.cluster.client(), None).await.unwrap();
+        CLUSTER.set_rollback_window(&fixture.cluster.client(), None).await.unwrap();
         // Another run has finished the upgrade.
         fixture.cluster.control_plane("n2", "v1.34.4");
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();

@@ -12,7 +12,7 @@ use crate::api;
 use crate::components::settings::Kubelet;
 use crate::host::{Host, background, windows};
 use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
-use crate::kubeadm::options::{Options, Upgrade};
+use crate::kubeadm::options::{Options, UpgradeCommand};
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
 use crate::release::removed_flags;
 use crate::verb::{Result, done, needs, needs_with};
@@ -29,7 +29,7 @@ impl Action for KubeadmNode {
         let host = Host::of_any(cx)?;
         let target = upgrade::configured(&kube).await?;
         let options = Options::of(cx)?;
-        options.words(Upgrade::Node, target.minor())?;
+        options.words(UpgradeCommand::Node, target.minor())?;
         if host.is_control_plane() {
             return Ok(match upgrade::lacks(cx, &host, &target, &options).await? {
                 None => done(format!("the control plane on {} is at {target}", host.name)),
@@ -37,7 +37,7 @@ impl Action for KubeadmNode {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
                 }
                 // In a plan, the cluster still has the old version.
-                Some(now) if now == upgrade::NOT_SMOOTH => needs(now, "with them"),
+                Some(now) if now == upgrade::NOT_GRACEFUL => needs(now, "with them"),
                 Some(now) => needs(now, target.to_string()),
             });
         }
@@ -60,7 +60,7 @@ impl Action for KubeadmNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        Upgrade::Node.follow(cx, handle, Value::None).await
+        UpgradeCommand::Node.follow(cx, handle, Value::None).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -110,13 +110,13 @@ async fn begin(cx: &Context) -> Result<Progress> {
         emulation::check_servers(&kube, &target, target.minor()).await?;
         options.patches = patches::present(&host, options.patches.as_deref()).await?.map(str::to_string);
     }
-    let words = options.words(Upgrade::Node, target.minor())?;
+    let words = options.words(UpgradeCommand::Node, target.minor())?;
     if host.is_windows() {
         return windows::kubeadm_upgrade_node(&host, &target, words).await;
     }
     upgrade::fits(&host, &target).await?;
     refuse_left_flags(cx, &host, &target).await?;
-    Upgrade::Node.begin(cx, &host, &options, words).await
+    UpgradeCommand::Node.begin(cx, &host, &options, words).await
 }
 
 /// Fails if a node skips the only kubeadm that removes one of its flags. Its new kubelet would not start after the drain.

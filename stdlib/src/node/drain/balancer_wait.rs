@@ -7,11 +7,11 @@ use runtime::action::Context;
 
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
-use crate::api::{self, LiveNode, Source};
-use crate::applications::{Drains, Watch};
+use crate::api::{self, ListSource, LiveNode};
 use crate::args::{DrainArgs, VerbArgs};
-use crate::scheduling::{balancers, marks};
+use crate::scheduling::{balancers, node_marks};
 use crate::verb::{Problem, Result};
+use crate::workloads::{Drains, Watch};
 
 /// Marks a node for load balancers and autoscalers. The wait begins if the node has left a load balancer that has an address.
 pub(super) async fn add_marks(
@@ -25,7 +25,7 @@ pub(super) async fn add_marks(
 
     // The request comes first: after a failure, a second try would find the label, and would not wait.
     let has_traffic = marks.contains(api::NO_TRAFFIC) && !drains.balancers.with_address().await?.is_empty();
-    if marks::add(kube, node, &marks).await? && has_traffic {
+    if node_marks::add(kube, node, &marks).await? && has_traffic {
         work.leaves_balancers = Some(cx.ports.clock.wall() + DrainArgs::of(cx)?.balancer_wait);
     }
     Ok(())
@@ -48,7 +48,7 @@ pub(super) async fn leave_late(
     let Some(since) = Box::pin(drains.balancers.exclude_during_drain(node)).await? else { return Ok(()) };
 
     work.leaves_balancers = work.leaves_balancers.max(Some(since + DrainArgs::of(cx)?.balancer_wait));
-    let pods = pods_on(kube, node, Source::Cache).await?;
+    let pods = pods_on(kube, node, ListSource::Cache).await?;
     delay_pods(cx, node, work, &pods).await
 }
 

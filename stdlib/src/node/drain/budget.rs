@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::problem::{Culprit, Reason};
+use engine::problem::{RootCause, WaitReason};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
@@ -12,18 +12,18 @@ use kube::core::Selector;
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
-use crate::applications::lacks_surge;
-use crate::applications::placement::cordoned_for;
-use crate::applications::rules::{Pdb, PdbVerdict};
-use crate::applications::wait::startup_allowance;
 use crate::args::{DrainArgs, VerbArgs};
-use crate::health::lost::Absence;
+use crate::health::lost_node::NodeAbsence;
+use crate::pod_owner::Workload;
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{
     allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one,
 };
 use crate::verb::{Problem, and_more, first_of};
-use crate::workload::Workload;
+use crate::workloads::lacks_surge;
+use crate::workloads::placement::cordoned_for;
+use crate::workloads::rules::{Pdb, PdbVerdict};
+use crate::workloads::wait::startup_allowance;
 use crate::{api, health};
 
 /// The maximum number of nodes to look up, because this is repeated every few seconds, and to name.
@@ -37,7 +37,7 @@ pub(super) async fn causes(
     drained: &str,
     namespace: &str,
     name: &str,
-) -> Option<(Reason, Vec<String>)> {
+) -> Option<(WaitReason, Vec<String>)> {
     let budgets = Api::<PodDisruptionBudget>::namespaced(kube.clone(), namespace);
     let budgets = api::list("list PDBs", &budgets, ListParams::default()).await.or_log()?;
     let budget = budgets.iter().find(|budget| api::name(&budget.metadata) == name)?;
@@ -60,13 +60,13 @@ pub(super) async fn causes(
     // Pods that others replace, or that their startup probes still allow to start, need no repair.
     let mut sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod)).peekable();
     if (sick.peek().is_some() || causes.is_empty()) && sick.all(|pod| is_starting(cx, pod)) {
-        causes.culprit = Some(Box::new(Culprit::cluster().blocking(drained)));
+        causes.root_cause = Some(Box::new(RootCause::cluster().blocking(drained)));
     }
     // A pod that finds no other node needs the drained one.
-    if let Some(culprit) = causes.culprit.as_mut().filter(|culprit| culprit.as_node().is_none())
+    if let Some(root_cause) = causes.root_cause.as_mut().filter(|root_cause| root_cause.as_node().is_none())
         && pods.iter().any(|pod| health::pod::unschedulable(pod).is_some())
     {
-        culprit.blocks = drained.to_string();
+        root_cause.blocks = drained.to_string();
     }
     let allows_none = budget.status.is_some() && at_best(budget).verdict() != PdbVerdict::Eventually;
     Some((causes, if allows_none { only_own() } else { nodes }))
@@ -89,14 +89,14 @@ async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Prob
     for (node, pod) in by_node.into_iter().take(NODES) {
         let found = api::find_live_node(kube, node).await.or_log().flatten();
         let Some(found) = found.filter(|found| !found.is_ready()) else { continue };
-        let Some(absence) = Absence::of(found.ready.as_ref(), cx.ports.clock.wall()) else {
+        let Some(absence) = NodeAbsence::of(found.ready.as_ref(), cx.ports.clock.wall()) else {
             // The kubelet itself reports the cause, for example that the network plugin is not ready. So its machine is not off.
             let causes = [health::pod::not_ready_anywhere(pod), health::node::problem(&found)];
             return Some(causes.into_iter().flatten().collect());
         };
         let text = format!("pod {} is on {node}, which is NotReady", api::full_name(&pod.metadata));
-        let reason = Reason::from(text).advising(absence.pod_advice(&cx.inventory, node).into());
-        return Some(reason.blaming(Culprit::node(node).down()));
+        let reason = WaitReason::from(text).advising(absence.pod_advice(&cx.inventory, node).into());
+        return Some(reason.blaming(RootCause::node(node).down()));
     }
     None
 }
@@ -111,23 +111,23 @@ async fn on_sick_pod(
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let sick: Vec<_> =
         unfinished.filter_map(|pod| Some((pod, health::pod::not_ready_anywhere(pod)?))).collect();
-    let stuck: Vec<_> = sick.iter().filter(|(pod, _)| health::blame::is_stuck(cx, pod)).collect();
+    let stuck: Vec<_> = sick.iter().filter(|(pod, _)| health::unready_pod::is_stuck(cx, pod)).collect();
     let (pod, first) = stuck.first().copied().or(sick.first())?;
 
     // The number of further pods belongs between the pod's text and its causes.
     let more = and_more(sick.len());
     let first = first.map(|index, part| if index == 0 { format!("{part}{more}") } else { part.to_string() });
-    let mut reason = first.because(health::blame::judge(cx, pod).await);
-    if let Some(mut node) = health::blame::accepted_regression(cx, pod).await {
+    let mut reason = first.because(health::unready_pod::judge(cx, pod).await);
+    if let Some(mut node) = health::unready_pod::accepted_regression(cx, pod).await {
         node.waiting_helps &= !reason.is_lasting();
-        reason.culprit = Some(Box::new(node));
+        reason.root_cause = Some(Box::new(node));
     }
 
     // The other pods can be enough for the budget.
     let spare =
         budget.status.as_ref().and_then(|status| Some(status.expected_pods? - status.desired_healthy?));
     if usize::try_from(spare.unwrap_or_default()).is_ok_and(|spare| stuck.len() < spare) {
-        reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
+        reason.root_cause.iter_mut().for_each(|root_cause| root_cause.waiting_helps = true);
     }
 
     // A node that is left out does not come back in this run.
@@ -164,14 +164,19 @@ fn at_best(budget: &PodDisruptionBudget) -> Pdb {
 }
 
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.
-async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBudget, pods: &[Pod]) -> Reason {
+async fn on_numbers(
+    cx: &Context,
+    kube: &kube::Client,
+    budget: &PodDisruptionBudget,
+    pods: &[Pod],
+) -> WaitReason {
     let pdb = at_best(budget);
     let expected = pdb.remaining + 1;
-    let reason = Reason::from(match usize::try_from(expected) {
+    let reason = WaitReason::from(match usize::try_from(expected) {
         Ok(expected) if pods.len() < expected => {
             return format!("{} of its {expected} pods exist", pods.len()).into();
         }
-        _ if expected < 1 || pdb.verdict() == PdbVerdict::Eventually => return Reason::default(),
+        _ if expected < 1 || pdb.verdict() == PdbVerdict::Eventually => return WaitReason::default(),
         Ok(1) => "it never allows its only pod to be evicted".to_string(),
         _ => format!("it allows none of its {expected} pods to be evicted"),
     });

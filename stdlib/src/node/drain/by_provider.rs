@@ -4,8 +4,8 @@ use engine::inventory::Node;
 use futures::{StreamExt, TryStreamExt};
 use runtime::action::Context;
 
+use super::data_loss::Losses;
 use super::filters::sort_pods;
-use super::losses::Losses;
 use super::permissions::Permissions;
 use crate::args::{NodeGroupArgs, VerbArgs};
 use crate::verb::Result;
@@ -25,7 +25,8 @@ pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     let mut nodes: Vec<Node> = inventory::cluster(&kube).await?.nodes.into_values().collect();
     nodes.retain(|node| node.group() == group);
-    let reads: Vec<_> = nodes.iter().map(|node| sort_pods(&kube, &node.name, api::Source::Cache)).collect();
+    let reads: Vec<_> =
+        nodes.iter().map(|node| sort_pods(&kube, &node.name, api::ListSource::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
     let permissions = Permissions::of(cx)?.without_waits();

@@ -8,7 +8,7 @@ use engine::problem::{Advice, Remedy};
 
 use super::kubevirt;
 use super::pods::{DrainedPod, daemon_sets, pods_on};
-use crate::api::Source;
+use crate::api::ListSource;
 use crate::verb::Result;
 
 /// The additional evictions that the playbook allows.
@@ -80,7 +80,7 @@ impl SortedPods {
 }
 
 /// Lists the pods of a node and sorts them.
-pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: Source) -> Result<SortedPods> {
+pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: ListSource) -> Result<SortedPods> {
     let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
     let mut pods = Arc::unwrap_or_clone(pods);
     kubevirt::describe(kube, &mut pods).await?;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use engine::problem::culprit::ABSENCE;
-use engine::problem::{Culprit, Reason};
+use engine::problem::root_cause::ABSENCE;
+use engine::problem::{RootCause, WaitReason};
 use runtime::action::Context;
 
 use super::pods::{DrainedPod, overdue};
@@ -34,7 +34,7 @@ pub(super) async fn problem(
 
     let waited = now.saturating_sub(*work.away.get_or_insert(now));
     if waited < USUAL_RESTART {
-        return Ok(Some(Reason::from(why).blaming(Culprit::node(name))));
+        return Ok(Some(WaitReason::from(why).blaming(RootCause::node(name))));
     }
 
     // The run gives up earlier if the node answers, and its kubelet stays stopped.

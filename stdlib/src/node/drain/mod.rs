@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Awaited, Class, Culprit, Note, Reason};
+use engine::problem::{Awaited, Class, Note, RootCause, WaitReason};
 use filters::SortedPods;
 use k8s_openapi::api::core::v1::Pod;
 use permissions::Permissions;
@@ -22,8 +22,7 @@ use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::pod;
 use work::{DrainState, POLL_INTERVAL, PodToEvict};
 
-use crate::api::{self, Source};
-use crate::applications::{Drains, Watch};
+use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
@@ -31,21 +30,22 @@ use crate::scheduling::volumes::Volumes;
 use crate::verb::{
     Problem, Result, and_more, count, done, duration_value, needs, next_poll, pending, read_texts,
 };
+use crate::workloads::{Drains, Watch};
 
 pub(crate) use filters::sort_pods;
 
 mod balancer_wait;
 mod budget;
 pub(crate) mod by_provider;
-mod contents;
+pub(crate) mod data_loss;
 pub(crate) mod eviction;
+pub(crate) mod excluded_nodes;
 pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod kubevirt;
-pub(crate) mod left_out;
-pub(crate) mod losses;
 mod pass;
 pub(crate) mod permissions;
+mod pod_contents;
 pub(crate) mod pods;
 pub(crate) mod remaining;
 pub(crate) mod surge;
@@ -70,11 +70,11 @@ impl Action for Drain {
         let permissions = Permissions::of(cx)?;
         let list = |source| sort_pods(&kube, name, source);
         let allowed = |sorted: SortedPods| sorted.allowed_losses(name, &permissions).map(|_| sorted.evict);
-        let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
+        let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(ListSource::Cache))?;
         let mut pods = allowed(sorted)?;
         if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
-            pods = allowed(list(Source::Etcd).await?)?;
+            pods = allowed(list(ListSource::Etcd).await?)?;
             if pods.is_empty() && !balancer_wait::lacks_label(cx, &node) {
                 balancer_wait::leave_after_retry(cx, name).await?;
                 return Ok(done("cordoned, nothing left to evict"));
@@ -152,7 +152,7 @@ async fn begin_drain(
     permissions.waited = permissions.now.saturating_sub(since);
 
     let ours = cordon::cordon_with(kube, node, &cx.run_id, baseline::for_cordon(cx, node)).await?;
-    let sorted = sort_pods(kube, node, Source::Etcd).await?;
+    let sorted = sort_pods(kube, node, ListSource::Etcd).await?;
     let losses =
         kubevirt::refuse_denied(&sorted.evict).and_then(|()| sorted.allowed_losses(node, &permissions));
     if losses.is_err() && ours {
@@ -163,7 +163,7 @@ async fn begin_drain(
         // An autoscaler must not remove the node meanwhile.
         balancer_wait::add_marks(cx, kube, node, work).await?;
         work.awaits_jobs = Some(since);
-        return Ok(Some(reason.awaiting(Awaited::Applications)));
+        return Ok(Some(reason.awaiting(Awaited::Workloads)));
     }
 
     let mut volumes = volumes::of_evicted_pods(kube, &sorted).await?;
@@ -204,7 +204,7 @@ async fn step(
     let (mut pods, object) = watched::node_and_pods(cx, kube, node, work).await?;
     if !work.pods.iter().any(|victim| victim.find(&pods).is_some()) {
         // The watch and the cache may be behind, so kup confirms with a current list that all pods are gone.
-        pods = pods_on(kube, node, Source::Etcd).await?;
+        pods = pods_on(kube, node, ListSource::Etcd).await?;
         work.pods.retain(|victim| victim.find(&pods).is_some());
         if work.pods.is_empty() {
             return finish(cx, kube, node, work, &pods, now).await;
@@ -233,7 +233,7 @@ async fn step(
         return Ok(None);
     }
     if work.pods.is_empty() {
-        return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
+        return finish(cx, kube, node, work, &pods_on(kube, node, ListSource::Etcd).await?, now).await;
     }
     Ok(Some(reason(cx, work, node, &pods, now, own)))
 }
@@ -288,7 +288,7 @@ async fn delay_own_pod(
     if has_others || victim.evicted || victim.retry > now {
         return Ok(());
     }
-    let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, Source::Etcd))?;
+    let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, ListSource::Etcd))?;
     let is_own = |pod: &&Pod| pod.metadata.uid.as_ref() == Some(&own.target.uid);
     let Some(own) = pods.iter().find(is_own) else { return Ok(()) };
     let volumes = Volumes::read_for(kube, &[own]).await?;
@@ -310,9 +310,9 @@ fn reason(
     pods: &[DrainedPod],
     now: Duration,
     own: Option<&str>,
-) -> Reason {
-    let culprit = |pod: &eviction::Target| {
-        Culprit::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
+) -> WaitReason {
+    let root_cause = |pod: &eviction::EvictionTarget| {
+        RootCause::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
     let waits = pass::waits_for_others(work, pods, own);
     let there = work.pods.iter().filter(|victim| victim.find(pods).is_some() && !waits(victim));
@@ -322,29 +322,29 @@ fn reason(
         let others = held.iter().skip(1).filter(|victim| !pass::is_postponed(victim)).count();
         let pod = format!("pod {}{}", first.target, and_more(1 + others));
         let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
-        let culprit =
-            workload.map_or_else(|| culprit(&first.target), |name| Culprit::workload(name).blocking(node));
-        let reason = Reason::from(pod).because(first.why.clone()).blaming(culprit);
+        let root_cause = workload
+            .map_or_else(|| root_cause(&first.target), |name| RootCause::workload(name).blocking(node));
+        let reason = WaitReason::from(pod).because(first.why.clone()).blaming(root_cause);
         // The timeout starts again when a PDB makes progress.
         if Watch::of(cx)
             .is_some_and(|watch| held.iter().any(|victim| watch.has_budget_gained(&victim.target.uid)))
         {
-            return reason.awaiting(Awaited::Applications);
+            return reason.awaiting(Awaited::Workloads);
         }
         // The timeout of the drain continues as long as a pod waits for anything else.
         let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
-        return awaited.into_iter().fold(reason, Reason::awaiting);
+        return awaited.into_iter().fold(reason, WaitReason::awaiting);
     }
     let is_victim = |pod: &DrainedPod| work.pods.iter().any(|victim| victim.target == pod.target);
     let stuck: Vec<&DrainedPod> = pods.iter().filter(|pod| overdue(pod, now) && is_victim(pod)).collect();
     if let Some(DrainedPod { target, finalizers, .. }) = stuck.first() {
-        let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
+        let pod = |what: &str| WaitReason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
         return match finalizers.join(", ").as_str() {
             "" => pod("is still Terminating after its grace period")
                 .because("the container runtime may be unresponsive"),
             finalizers => pod("is stuck Terminating")
                 .because(format!("it has finalizers: {finalizers}"))
-                .blaming(culprit(target)),
+                .blaming(root_cause(target)),
         };
     }
     match there.as_slice() {

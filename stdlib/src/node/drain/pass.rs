@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::problem::{Awaited, Reason};
+use engine::problem::{Awaited, WaitReason};
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
-use super::eviction::{self, EvictionResult, Target};
+use super::eviction::{self, EvictionResult, EvictionTarget};
 use super::pods::{DrainedPod, pods_on};
 use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
-use crate::api::Source;
-use crate::applications::eviction::{Eviction, bypass};
-use crate::applications::wait::failed_create::failed_create_beside;
-use crate::applications::{Drains, Watch};
+use crate::api::ListSource;
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::verb::Result;
+use crate::workloads::eviction::{Eviction, bypass};
+use crate::workloads::wait::failed_create::failed_create_beside;
+use crate::workloads::{Drains, Watch};
 
 /// The end of the reason for a pod that [`postpone`] has returned.
 const POSTPONED: &str = "are evicted first";
 
-/// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
+/// Evicts the pods that are due and whose workloads can spare them, and notes why the others wait.
 pub(super) async fn evict_due(
     cx: &Context,
     kube: &kube::Client,
@@ -109,7 +109,7 @@ async fn postpone(
     });
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
         // The pods that go first decide whether the timeout of the drain runs.
-        victim.why = Reason::from(format!("{} {POSTPONED}", order.who)).awaiting(Awaited::Applications);
+        victim.why = WaitReason::from(format!("{} {POSTPONED}", order.who)).awaiting(Awaited::Workloads);
     }
     Ok(order.later)
 }
@@ -131,7 +131,7 @@ async fn decide(
     let Some(drains) = Drains::of(cx) else { return Ok(Eviction::Now(None)) };
     let decision = drains.evictions.decide(cx, node, &victim.target.uid, kept).await?;
     if matches!(decision, Eviction::Surge)
-        && let Some(pod) = victim.find(&pods_on(kube, node, Source::Etcd).await?)
+        && let Some(pod) = victim.find(&pods_on(kube, node, ListSource::Etcd).await?)
         && pod.owner.is_some()
         && pod.replaced.is_none()
         && !surge::begin(kube, pod).await?
@@ -147,7 +147,7 @@ async fn decide(
 async fn bypass_pdb(
     cx: &Context,
     kube: &kube::Client,
-    target: &Target,
+    target: &EvictionTarget,
     version: Option<&str>,
     answer: EvictionResult,
 ) -> Result<EvictionResult> {
@@ -222,7 +222,7 @@ async fn note_answers(
     {
         let (mut causes, nodes) =
             budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
-        if causes.culprit.is_none()
+        if causes.root_cause.is_none()
             && causes.advice.is_none()
             && let Some(watch) = Watch::of(cx)
         {

@@ -39,7 +39,7 @@ impl Permissions {
     /// Returns the permissions of a step that is probed, or that runs.
     pub(crate) fn of(cx: &Context) -> Result<Permissions> {
         let clock = &cx.ports.clock;
-        let run_began = cx.applications.as_ref().map(|_| clock.wall().saturating_sub(clock.now()));
+        let run_began = cx.workloads.as_ref().map(|_| clock.wall().saturating_sub(clock.now()));
         Ok(Permissions {
             run_began,
             ..Permissions::new(&DrainArgs::of(cx)?, cx.accepted.clone(), cx.timeout, clock.wall())?
@@ -100,7 +100,7 @@ impl Permissions {
             return None;
         }
         let kind = DATA_LOSS.here("").kind;
-        let places = [pod.contents.application.as_str(), pod.contents.former_name.as_str(), ""];
+        let places = [pod.contents.workload.as_str(), pod.contents.former_name.as_str(), ""];
         places.into_iter().map(|place| named(&kind, place)).find(|name| self.accepted.contains(name))
     }
 

@@ -13,13 +13,13 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::contents::Contents;
-use super::eviction::Target;
+use super::eviction::EvictionTarget;
+use super::pod_contents::Contents;
 use crate::api::{self, PodObject};
+use crate::pod_owner::PodIdentity;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
 use crate::verb::Result;
-use crate::workload::PodIdentity;
 
 thread_local! {
     static PODS: api::Last<DrainedPod> = RefCell::default();
@@ -29,7 +29,7 @@ thread_local! {
 /// A pod of a node that is drained.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DrainedPod {
-    pub(crate) target: Target,
+    pub(crate) target: EvictionTarget,
     pub(super) labels: BTreeMap<String, String>,
     /// Its controller.
     pub(crate) owner: Option<OwnerReference>,
@@ -62,7 +62,7 @@ pub(crate) struct DrainedPod {
 pub(crate) async fn pods_on(
     kube: &kube::Client,
     node: &str,
-    source: api::Source,
+    source: api::ListSource,
 ) -> Result<Arc<Vec<DrainedPod>>> {
     api::list_pods(kube, node, source, &PODS).await
 }
@@ -134,7 +134,7 @@ impl DrainedPod {
 
         Ok(DrainedPod {
             contents,
-            target: Target {
+            target: EvictionTarget {
                 namespace: metadata.namespace.into_owned(),
                 name: metadata.name.into_owned(),
                 uid: metadata.uid.into_owned(),
@@ -160,7 +160,7 @@ impl DrainedPod {
     /// Reads a pod that a test has built.
     #[cfg(test)]
     pub(crate) fn of(pod: &Pod) -> DrainedPod {
-        serde_json::from_str(&json!(pod).to_string()).unwrap()
+        serde_json::from_str(&serde_json::json!(pod).to_string()).unwrap()
     }
 }
 

@@ -10,7 +10,7 @@ use runtime::step_warnings::warn_in_step;
 
 use super::filters::SortedPods;
 use super::pods::{daemon_sets, pods_on};
-use crate::api::Source;
+use crate::api::ListSource;
 use crate::verb::{Result, count, first_of};
 
 /// Looks the pods of a node up in the Kubernetes API.
@@ -20,7 +20,7 @@ pub(crate) struct RemainingPods;
 impl DrainCheck for RemainingPods {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<()> {
         let Some(kube) = &ports.kube else { return Ok(()) };
-        let read = || async { futures::try_join!(pods_on(kube, node, Source::Etcd), daemon_sets(kube)) };
+        let read = || async { futures::try_join!(pods_on(kube, node, ListSource::Etcd), daemon_sets(kube)) };
         let (pods, sets) = match retried(ports, read).await {
             Ok(found) => found,
             // The step may repair the API, so it cannot wait for it.

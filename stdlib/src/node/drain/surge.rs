@@ -12,9 +12,9 @@ use runtime::action::Context;
 use serde_json::{Value as Json, json};
 
 use super::pods::{DrainedPod, pods_on};
-use crate::api::{self, Source};
+use crate::api::{self, ListSource};
+use crate::pod_owner::REPLACED;
 use crate::verb::Result;
-use crate::workload::REPLACED;
 
 /// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.
 pub(crate) const REVISION: &str = "pod-template-hash";
@@ -45,7 +45,7 @@ pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool>
 /// Returns the pods of a node to their ReplicaSets. A set then deletes the pod that it does not need.
 pub(super) async fn undo(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
     let mut returned = Vec::new();
-    for pod in pods_on(kube, node, Source::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
+    for pod in pods_on(kube, node, ListSource::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
         if let Some((_, revision)) = pod.replaced.as_ref().and_then(|set| set.rsplit_once('-')) {
             patch(kube, pod, json!(revision), Json::Null).await?;
             returned.push(pod.target.clone());
@@ -56,7 +56,7 @@ pub(super) async fn undo(cx: &Context, kube: &kube::Client, node: &str) -> Resul
     let limit = cx.ports.clock.now() + ADOPTION;
     while !returned.is_empty() && cx.ports.clock.now() < limit {
         cx.ports.clock.sleep(super::work::POLL_INTERVAL).await;
-        let pods = pods_on(kube, node, Source::Etcd).await?;
+        let pods = pods_on(kube, node, ListSource::Etcd).await?;
         returned.retain(|target| pods.iter().any(|pod| pod.target == *target && pod.owner.is_none()));
     }
     Ok(())
@@ -66,7 +66,7 @@ pub(super) async fn undo(cx: &Context, kube: &kube::Client, node: &str) -> Resul
 /// delete its pod.
 pub(crate) async fn restore(kube: &kube::Client, node: &str) -> Result<()> {
     let mut orphan = None;
-    for pod in pods_on(kube, node, Source::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
+    for pod in pods_on(kube, node, ListSource::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
         let Some(set) = &pod.replaced else { continue };
         let Some((_, revision)) = set.rsplit_once('-') else { continue };
         let sets = Api::<ReplicaSet>::namespaced(kube.clone(), &pod.target.namespace);

@@ -398,7 +398,7 @@ async fn the_pod_of_kup_is_evicted_last() {
     let cx = context(&cluster, "w1", &[]).await;
     let own = Some("uid-kup");
     let kube = api::client(&cx.ports).unwrap();
-    let sorted = sort_pods(&kube, "w1", Source::Etcd).await.unwrap();
+    let sorted = sort_pods(&kube, "w1", ListSource::Etcd).await.unwrap();
     let mut permissions = Permissions::of(&cx).unwrap();
     assert!(
         sorted

@@ -13,9 +13,9 @@ use super::filters::SortedPods;
 use super::pods::claims;
 use super::work::DrainState;
 use crate::api;
-use crate::applications::Drains;
 use crate::scheduling::attachments::Attachments;
 use crate::verb::{Problem, Result};
+use crate::workloads::Drains;
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
 /// forces this after six minutes, so a longer wait would not help.

@@ -16,9 +16,9 @@ use runtime::action::Context;
 
 use super::pods::{DrainedPod, pods_on};
 use super::work::DrainState;
-use crate::api::{self, LiveNode, Source};
-use crate::applications::{PodState, Watch};
+use crate::api::{self, ListSource, LiveNode};
 use crate::verb::Result;
+use crate::workloads::{PodState, Watch};
 
 /// Returns the pods that are left of a drain, and its node. Of each pod, only the name and the end are certain to be there.
 pub(super) async fn node_and_pods(
@@ -28,7 +28,7 @@ pub(super) async fn node_and_pods(
     work: &mut DrainState,
 ) -> Result<(Arc<Vec<DrainedPod>>, Option<LiveNode>)> {
     let Some(watch) = Watch::of(cx).filter(|watch| watch.is_watching()) else {
-        return futures::try_join!(pods_on(kube, node, Source::Cache), api::find_live_node(kube, node));
+        return futures::try_join!(pods_on(kube, node, ListSource::Cache), api::find_live_node(kube, node));
     };
 
     let live = watch.recent_node(node).await?;
@@ -53,7 +53,7 @@ async fn current_pods(
     node: &str,
     work: &mut DrainState,
 ) -> Result<Arc<Vec<DrainedPod>>> {
-    let pods = pods_on(kube, node, Source::Etcd).await?;
+    let pods = pods_on(kube, node, ListSource::Etcd).await?;
     work.pods.retain(|victim| victim.find(&pods).is_some());
     Ok(pods)
 }

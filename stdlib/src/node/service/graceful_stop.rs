@@ -12,9 +12,8 @@ use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
 use super::address::Endpoint;
-use super::{has_other_server, member_list, others};
+use super::{has_other_server, member_list, peers};
 use crate::api;
-use crate::applications::decide_alone;
 use crate::args::{KubeletRestartArgs, VerbArgs};
 use crate::components::shutdown;
 use crate::health::probe;
@@ -23,6 +22,7 @@ use crate::host::quote::in_one_shell;
 use crate::host::{Host, background, containers, failure};
 use crate::node::restart_kubelet::running_version;
 use crate::verb::Result;
+use crate::workloads::decide_alone;
 
 pub(crate) const UNIT: &str = "kup-restart-kubelet.service";
 
@@ -50,8 +50,8 @@ pub(crate) async fn is_wanted(cx: &Context, host: &Host, next: &Version) -> Resu
 /// Returns whether the API works without the static pods of a host. They stay stopped if the new kubelet does not start, while
 /// a plain restart would leave them alone.
 async fn can_others_serve(cx: &Context, host: &Host, flags: &Flags) -> Result<bool> {
-    let others = others::in_service(cx, host).await;
-    if others.is_empty() || !others::keep_quorum(host, &others).await? {
+    let others = peers::in_service(cx, host).await;
+    if others.is_empty() || !peers::keep_quorum(host, &others).await? {
         return Ok(false);
     }
     match Endpoint::of(cx, host).await? {

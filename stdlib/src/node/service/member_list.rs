@@ -11,7 +11,7 @@ use runtime::port::Command;
 
 use super::mark::Mark;
 use crate::components::component::SERVER;
-use crate::components::etcd::cluster::Etcd;
+use crate::components::etcd::cluster::EtcdClient;
 use crate::components::etcd::member::MANIFESTS;
 use crate::health::servers;
 use crate::host::{Host, containers};
@@ -52,7 +52,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<Option<String>> {
 
 /// Returns the addresses of the other members, if there are enough, and all of them answer this host.
 async fn other_members(host: &Host) -> Result<Option<Vec<String>>> {
-    let etcd = Etcd::on(host).await?;
+    let etcd = EtcdClient::on(host).await?;
     let members = etcd.members().await?;
     if members.len() < FEWEST_MEMBERS {
         return Ok(None);

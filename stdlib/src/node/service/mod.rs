@@ -5,32 +5,32 @@
 
 pub(crate) mod address;
 pub(crate) mod closed_port;
+mod failover;
 pub(crate) mod firewall;
 pub(crate) mod graceful_stop;
-mod handover;
 mod mark;
 pub(crate) mod member_list;
 pub(crate) mod old_server;
-pub(crate) mod others;
+pub(crate) mod peers;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::node_command::for_node;
 use dsl::value::Value;
-use engine::problem::{Culprit, Failure, Note, Reason};
+use engine::problem::{Failure, Note, RootCause, WaitReason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
 use self::mark::Mark;
-use self::others::has_other_server;
-use crate::applications::decide_alone;
+use self::peers::has_other_server;
 use crate::args::{self, LeaveServiceArgs, VerbArgs};
 use crate::etcd::move_leader;
 use crate::health::servers;
 use crate::host::{Host, failure};
 use crate::verb::{Problem, Result, done, needs, pending};
+use crate::workloads::decide_alone;
 
 pub(crate) use self::mark::MARK;
 
@@ -94,16 +94,16 @@ impl Action for LeaveService {
             let _lock = decide_alone(cx).await;
             // The mark comes first. So even without the lock, two nodes never count on each other.
             mark.write(&host).await?;
-            let others = others::in_service(cx, &host).await;
+            let others = peers::in_service(cx, &host).await;
             if hands_over {
-                warnings.extend(handover::choose(cx, &host, &others, &mut mark).await?);
+                warnings.extend(failover::choose(cx, &host, &others, &mut mark).await?);
             }
             others
         };
 
         if !mark.holders.is_empty() {
             mark.write(&host).await?;
-            warnings.extend(handover::perform(cx, &host, &others, &mut mark).await?);
+            warnings.extend(failover::perform(cx, &host, &others, &mut mark).await?);
             results.extend(mark.holders.iter().map(|holder| format!("{holder} is stopped")));
         }
 
@@ -150,14 +150,14 @@ impl Action for LeaveService {
 
 /// Takes a node out of the load balancer. If the API then stops answering, puts it back and fails.
 async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark) -> Result<()> {
-    let has_answered = handover::api_answers_before(cx).await;
+    let has_answered = failover::api_answers_before(cx).await;
     mark.balancer = true;
     mark.write(host).await?;
     tell_balancer(cx, host, "api_leave", leave).await?;
 
     let since = cx.ports.clock.now();
-    while has_answered && !handover::api_answers(cx).await {
-        if cx.ports.clock.now().saturating_sub(since) < handover::TAKEOVER {
+    while has_answered && !failover::api_answers(cx).await {
+        if cx.ports.clock.now().saturating_sub(since) < failover::TAKEOVER {
             cx.ports.clock.sleep(POLL_INTERVAL).await;
             continue;
         }
@@ -172,7 +172,7 @@ async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark)
         return Err(Failure::last(text)
             .because(format!("the API was unreachable without {name}"))
             .with_hint("add the other API servers to the load balancer, then run `kup resume`")
-            .blaming(Culprit::cluster()));
+            .blaming(RootCause::cluster()));
     }
     Ok(())
 }
@@ -214,7 +214,7 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
 
     // Without the list, the API server restarts. If it is the only one that works, it gets its clients, and keeps the list.
     let keeps_list =
-        member_list::is_in_place(host, &mark).await? && others::working(cx, host).await.is_empty();
+        member_list::is_in_place(host, &mark).await? && peers::working(cx, host).await.is_empty();
     if !keeps_list && let Some(problem) = member_list::remove(cx, host, &mut mark).await? {
         return Ok(Some(problem));
     }
@@ -233,7 +233,7 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
         Mark { members: mark.members, ..Mark::default() }.write(host).await?;
         let name = &host.name;
         let text = format!("the API server on {name} must restart with only its local etcd member");
-        return Ok(Some(Reason::from(text).because("no other API server is healthy")));
+        return Ok(Some(WaitReason::from(text).because("no other API server is healthy")));
     }
     Mark::delete(host).await.map(|()| None)
 }

@@ -1,9 +1,9 @@
 //! The failures of a checkpoint: what has regressed, after which steps, and which rollback can help.
 
-use dsl::program::{Effect, Kind};
-use engine::checkpoint::{Notes, node_in_turn};
+use dsl::program::{Effect, VerbKind};
+use engine::checkpoint::{CheckpointNotes, node_in_turn};
 use engine::plan::{Plan, StepId, Undo};
-use engine::problem::{Advice, Class, Culprit, Failure, Finding};
+use engine::problem::{Advice, Class, Failure, Finding, RootCause};
 use indexmap::IndexSet;
 use runtime::action::Context;
 
@@ -22,16 +22,16 @@ pub(super) const NO_RETURN: &str = "evicted pods would not be rescheduled";
 pub(super) fn failure(
     cx: &Context,
     plan: &Plan,
-    notes: &Notes,
+    notes: &CheckpointNotes,
     step: Option<StepId>,
     regressions: Vec<Regression>,
 ) -> Failure {
-    let mut culprit = match regressions.first().map(|first| &first.fact) {
-        Some((WORKLOAD, name)) if notes.addons.is_empty() => Culprit::workload(name),
-        _ => Culprit::cluster(),
+    let mut root_cause = match regressions.first().map(|first| &first.fact) {
+        Some((WORKLOAD, name)) if notes.addons.is_empty() => RootCause::workload(name),
+        _ => RootCause::cluster(),
     };
     if !step.is_some_and(|step| can_undo_own_node(plan, notes, step)) {
-        culprit = culprit.everywhere();
+        root_cause = root_cause.everywhere();
     }
 
     let mut findings = Vec::new();
@@ -48,13 +48,13 @@ pub(super) fn failure(
     if let Some(addon) = notes.addons.last().filter(|_| !notes.inherited) {
         let addon = plan.step(*addon).short_text();
         hints.insert(0, format!("`{addon}` is the likely cause: undo it first, then fix it").into());
-    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
+    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == VerbKind::Object) {
         hints.push("if the new manifest or chart is the cause, apply the previous one".into());
     }
 
     let failure = Failure::last(format!("the cluster regressed {}: {problems}", when(plan, notes, step)));
     Failure { findings, pauses: true, is_regression: true, ..failure.with_hint(Advice::join(&hints)) }
-        .blaming(culprit.lasting())
+        .blaming(root_cause.lasting())
 }
 
 /// Returns the failure of an undo that has not ended a regression.
@@ -64,11 +64,11 @@ pub(super) fn despite_undo(regression: &Failure) -> Failure {
     let problems = first_of(&problems, MOST_NAMED);
     Failure::last(format!("its objects are restored, but the cluster has not recovered: {problems}"))
         .with_hint(Advice::join(hints))
-        .blaming(Culprit::cluster().lasting())
+        .blaming(RootCause::cluster().lasting())
 }
 
 /// Returns whether a rollback of the step's node would undo all changes since the last checkpoint.
-fn can_undo_own_node(plan: &Plan, notes: &Notes, step: StepId) -> bool {
+fn can_undo_own_node(plan: &Plan, notes: &CheckpointNotes, step: StepId) -> bool {
     let is_undone = |id: &StepId| {
         node_in_turn(plan, *id) == node_in_turn(plan, step) && !matches!(plan.step(*id).undo, Undo::OneWay(_))
     };
@@ -76,12 +76,12 @@ fn can_undo_own_node(plan: &Plan, notes: &Notes, step: StepId) -> bool {
 }
 
 /// Names the changes since the last checkpoint that has passed.
-fn when(plan: &Plan, notes: &Notes, step: Option<StepId>) -> String {
+fn when(plan: &Plan, notes: &CheckpointNotes, step: Option<StepId>) -> String {
     if notes.inherited {
         return "during an earlier run".to_string();
     }
     if notes.unchecked.is_empty() {
-        let is_soak = step.is_some_and(|step| plan.step(step).kind == Kind::Soak);
+        let is_soak = step.is_some_and(|step| plan.step(step).kind == VerbKind::Soak);
         return if is_soak { "during the soak" } else { "during this run, since its last checkpoint" }
             .to_string();
     }
@@ -90,7 +90,7 @@ fn when(plan: &Plan, notes: &Notes, step: Option<StepId>) -> String {
     let takes_effect = |id: &StepId| {
         let step = plan.step(*id);
         !step.prepares
-            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == Kind::Restart)
+            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == VerbKind::Restart)
     };
     let mut changes = Vec::from_iter(notes.unchecked.iter().copied().filter(takes_effect));
     if changes.is_empty() {
@@ -111,7 +111,7 @@ fn when(plan: &Plan, notes: &Notes, step: Option<StepId>) -> String {
 /// Returns the failure of a drain in a cluster whose scheduler was already broken before the run.
 pub(super) fn without_scheduler(finding: Finding) -> Failure {
     let failure = Failure::of(vec![Finding { text: format!("{NO_RETURN}: {}", finding.text), ..finding }]);
-    Failure { pauses: true, ..failure }.blaming(Culprit::cluster().lasting().everywhere())
+    Failure { pauses: true, ..failure }.blaming(RootCause::cluster().lasting().everywhere())
 }
 
 /// Returns the failure of a first change for which kup could not take the baseline.
@@ -128,5 +128,5 @@ pub(super) fn without_answer(failure: Failure) -> Failure {
 fn explained(what: &str, failure: Failure) -> Failure {
     let message = format!("{what}: {}", failure.message);
     let hint = Advice::join([&failure.hint, &Advice::from(WAY_OUT)]);
-    Failure { message, hint, ..failure }.blaming(Culprit::cluster())
+    Failure { message, hint, ..failure }.blaming(RootCause::cluster())
 }

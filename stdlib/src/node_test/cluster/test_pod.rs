@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeFacts;
 use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
@@ -15,13 +15,13 @@ use super::round::Round;
 use super::{Regression, untested};
 use crate::api;
 use crate::finding::CLUSTER_REGRESSION;
-use crate::health::blame::SCHEDULER_HINT;
+use crate::health::unready_pod::SCHEDULER_HINT;
 use crate::host::Host;
 use crate::node_test::facts::{
     self, API, DNS, ESSENTIAL, LARGE_PACKETS, OK, POD, SCHEDULER, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
     subject_of,
 };
-use crate::node_test::look::{self, Look};
+use crate::node_test::observation::{self, Look};
 use crate::node_test::on_host::{self, Tools};
 use crate::node_test::{Tester, compare, hints, in_api, network, outcome, pod};
 use crate::verb::Result;
@@ -35,8 +35,8 @@ const CANDIDATES: usize = 5;
 
 /// Returns the results before the first change, and warnings about the gaps in them.
 #[runtime::boxed]
-pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
-    let mut results = Facts::new();
+pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(NodeFacts, Vec<String>)> {
+    let mut results = NodeFacts::new();
     let mut gaps = Vec::new();
     for node in candidates(cx, tester).into_iter().take(WITNESSES) {
         let Some(mut look) = try_on(cx, node).await? else { continue };
@@ -56,7 +56,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
         }
         let is_complete = look.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
         gaps = look.untested;
-        gaps.extend(look.unknown.iter().map(|(fact, why)| look::untested(subject_of(fact), why)));
+        gaps.extend(look.unknown.iter().map(|(fact, why)| observation::untested(subject_of(fact), why)));
         if is_complete || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
             break;
         }
@@ -68,7 +68,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
     }
     for (test, result) in results.get(TEST).into_iter().flatten() {
         if result != OK && tester.turns.is_empty() {
-            gaps.push(look::untested(subject_of(test), "it was already failing before the run"));
+            gaps.push(observation::untested(subject_of(test), "it was already failing before the run"));
         }
     }
     Ok((results, gaps.iter().map(|gap| untested(gap)).collect()))
@@ -76,7 +76,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 
 /// Repeats the tests that have passed. A healthy cluster usually needs one pod.
 #[runtime::boxed]
-pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
+pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &NodeFacts) -> Result<Round> {
     let mut open = passed(expected);
     let mut failed = BTreeMap::new();
     let mut unknown = None;
@@ -110,13 +110,13 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
     // After a provider has replaced all nodes, `try new node` has tested them.
     let replaces_nodes = tester.plan.steps.iter().any(|step| step.upgraded_group().is_some());
     if witnesses == 0 && !replaces_nodes {
-        gaps.push(look::untested(subject_of(POD), "no node could run the test pod"));
+        gaps.push(observation::untested(subject_of(POD), "no node could run the test pod"));
     }
     round.warnings = gaps.iter().map(|gap| untested(gap)).collect();
     Ok(round)
 }
 
-pub(super) fn passed(results: &Facts) -> Vec<&'static str> {
+pub(super) fn passed(results: &NodeFacts) -> Vec<&'static str> {
     TESTS.into_iter().filter(|test| facts::get(results, TEST, test) == Some(OK)).collect()
 }
 
@@ -179,7 +179,7 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     let (object, tools) = (object?, tools?);
 
     // Without an image there is no pod, so a failed permission check does not matter.
-    let image = tools.image(&object, &Facts::new());
+    let image = tools.image(&object, &NodeFacts::new());
     let missing_right = if image.is_some() { missing_right? } else { missing_right.or_log().flatten() };
 
     let mut look = Look::default();
@@ -247,7 +247,7 @@ async fn try_pod(cx: &Context, node: &Node, manifest: Json, tools: &Tools, look:
     let state = found.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
     if let Some(running) = pod::running(&found) {
         look.tested(POD, Ok(()));
-        network::try_from_pod(cx, node, &running, tools, &[], &Facts::new(), look).await?;
+        network::try_from_pod(cx, node, &running, tools, &[], &NodeFacts::new(), look).await?;
     } else if is_unschedulable(&found) || state.starts_with("OutOf") {
         look.cannot_test(subject_of(POD), "the node has no room for a pod");
     } else {

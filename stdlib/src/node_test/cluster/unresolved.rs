@@ -2,7 +2,7 @@
 //! baseline, and drain the workers.
 
 use engine::claim::Name;
-use engine::node_test::Facts;
+use engine::node_test::NodeFacts;
 use engine::plan::{Plan, Step};
 use engine::problem::Finding;
 use runtime::action::Context;
@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::{API_SERVICE, WORKLOAD};
 use crate::api;
 use crate::api::lease::{Content, REGRESSIONS, Record};
-use crate::applications::health::listed::{Before, without_template};
 use crate::finding::ADMISSION;
 use crate::node_test::facts::{self, OK, TEST};
 use crate::playbook_id::PlaybookId;
 use crate::verb::{Result, first_of};
+use crate::workloads::health::controller_status::{RecordedWorkload, without_template};
 
 static RECORD: Record<'static, Regressions> = Record::at(REGRESSIONS);
 
@@ -29,12 +29,12 @@ pub(super) struct Regressions {
     /// The title of the playbook.
     playbook: String,
     /// The regressed facts, as the baseline had them.
-    facts: Facts,
+    facts: NodeFacts,
 }
 
 /// Returns the record for the places of some findings, or `None` without any.
-pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<Regressions> {
-    let mut lost = Facts::new();
+pub(super) fn record_of(plan: &Plan, baseline: &NodeFacts, findings: &[Finding]) -> Option<Regressions> {
+    let mut lost = NodeFacts::new();
     // Each plan tests admission without a baseline.
     let kept = findings.iter().filter(|finding| !ADMISSION.is(finding)).take(MOST_SAVED);
     for name in kept.flat_map(|finding| &finding.places) {
@@ -54,7 +54,7 @@ pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> 
 }
 
 /// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
-pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
+pub(super) async fn clear(cx: &Context, baseline: &NodeFacts) -> Result<()> {
     match read(cx).await? {
         Content::Valid(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
         Content::Valid(_) | Content::Absent | Content::Unparsable(_) => Ok(()),
@@ -66,7 +66,7 @@ pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
 pub(super) async fn inherit(
     cx: &Context,
     plan: &Plan,
-    baseline: &mut Facts,
+    baseline: &mut NodeFacts,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
     let record = match retried(&cx.ports, || read(cx)).await? {
@@ -94,14 +94,14 @@ pub(super) async fn inherit(
 }
 
 /// Returns the recorded facts that are worse in a baseline.
-fn still_lost(record: &Regressions, baseline: &Facts) -> Facts {
-    let mut lost = Facts::new();
+fn still_lost(record: &Regressions, baseline: &NodeFacts) -> NodeFacts {
+    let mut lost = NodeFacts::new();
     for (group, values) in &record.facts {
         for (name, before) in values {
             let Some(now) = facts::get(baseline, group, name) else { continue };
             let is_worse = if group == WORKLOAD {
-                let now = Before::read(now).count;
-                now.ready < Before::read(before).count.kept(now.wanted).min(now.wanted)
+                let now = RecordedWorkload::read(now).count;
+                now.ready < RecordedWorkload::read(before).count.kept(now.wanted).min(now.wanted)
             } else {
                 now != OK
             };

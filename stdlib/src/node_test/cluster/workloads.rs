@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::inventory::Node;
-use engine::problem::Reason;
+use engine::problem::WaitReason;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
@@ -15,14 +15,14 @@ use super::all_nodes::is_manifest_or_chart;
 use super::round::Round;
 use super::{Regression, WORKLOAD};
 use crate::api;
-use crate::applications::health::Evidence;
-use crate::applications::health::listed::{Before, Listed, Workloads, list_kind};
-use crate::applications::{Watch, title};
 use crate::finding::NOT_RECOVERED;
-use crate::health::blame::find_unready;
 use crate::health::pod::not_ready_anywhere;
+use crate::health::unready_pod::find_unready;
 use crate::node_test::{Tester, facts};
 use crate::verb::{Result, count};
+use crate::workloads::health::Evidence;
+use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Workloads, list_kind};
+use crate::workloads::{Watch, title};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;
@@ -68,7 +68,7 @@ pub(super) async fn compare(
 
         let wanted = workload.count.wanted;
         let mut reason =
-            Reason::from(format!("{}: {ready} of {wanted} pods are ready (was {needed})", title(name)));
+            WaitReason::from(format!("{}: {ready} of {wanted} pods are ready (was {needed})", title(name)));
         if let Some(refusal) = &workload.refusal {
             reason = reason.because(format!("FailedCreate: {refusal}"));
         } else if round.regressions.len() < MOST_EXPLAINED {
@@ -98,7 +98,7 @@ fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads
             continue;
         };
         // With the same template, its nodes have left.
-        let before = Before::read(fact);
+        let before = RecordedWorkload::read(fact);
         if before.count.ready == 0 || workload.is_ignored || workload.generation == before.generation {
             continue;
         }
@@ -118,7 +118,7 @@ fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads
 /// A workload with fewer Ready pods than it needs.
 struct Degraded<'w> {
     name: &'w str,
-    workload: &'w Listed,
+    workload: &'w ControllerStatus,
     evidence: Evidence,
 }
 
@@ -133,7 +133,7 @@ fn find_degraded<'w>(
     let own_node = cx.node.as_ref().map(|node| node.name.as_str());
     let mut degraded = Vec::new();
     for (name, fact) in before {
-        let before = Before::read(fact);
+        let before = RecordedWorkload::read(fact);
         let Some(workload) = now.get(name).filter(|workload| workload.count.wanted > 0) else {
             if before.count.ready > 0 {
                 excuse(round, name, 0);
@@ -211,7 +211,7 @@ impl AbsentNodes {
     }
 
     /// Returns how many pods of a workload are on these nodes or find no other.
-    async fn pods_of(&self, cx: &Context, name: &str, workload: &Listed) -> Result<u32> {
+    async fn pods_of(&self, cx: &Context, name: &str, workload: &ControllerStatus) -> Result<u32> {
         if workload.is_daemon_set || (self.down.is_empty() && !self.has_less_room) {
             return Ok(self.down.len() as u32);
         }

@@ -8,23 +8,23 @@ use engine::problem::{Advice, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
-use super::{Found, is_inevitable};
+use super::{StepFinding, is_inevitable};
 use crate::api;
 use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::checks::nameless;
 use crate::finding::VERSION_SKEW;
-use crate::health::lost::Absence;
+use crate::health::lost_node::NodeAbsence;
 use crate::release::skew::lag;
 use crate::verb::Result;
 
 struct Excluded {
     name: String,
     kubelet: Version,
-    absence: Option<Absence>,
+    absence: Option<NodeAbsence>,
 }
 
 /// Returns a finding for the first `kubeadm upgrade apply` that an excluded kubelet is too old for.
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Found> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
     if cx.inventory.excluded.is_empty() {
         return None;
     }
@@ -35,7 +35,7 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Found> {
         Ok(excluded) => excluded,
         Err(failure) => {
             let text = format!("kup cannot check the versions of the excluded nodes: {}", failure.message);
-            return Some(Found { step: *first, refuses: false, finding: nameless(text) });
+            return Some(StepFinding { step: *first, refuses: false, finding: nameless(text) });
         }
     };
 
@@ -63,7 +63,7 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Found> {
         }
 
         let finding = VERSION_SKEW.here(text).with_hint(hint);
-        return Some(Found { step, refuses: is_inevitable(plan, step), finding });
+        return Some(StepFinding { step, refuses: is_inevitable(plan, step), finding });
     }
     None
 }
@@ -76,7 +76,7 @@ async fn read(cx: &Context) -> Result<Vec<Excluded>> {
             && let Some(info) = node.status.as_ref().and_then(|status| status.node_info.as_ref())
             && let Ok(kubelet) = info.kubelet_version.parse()
         {
-            all.push(Excluded { name, kubelet, absence: Absence::of_node(&node, cx.ports.clock.wall()) });
+            all.push(Excluded { name, kubelet, absence: NodeAbsence::of_node(&node, cx.ports.clock.wall()) });
         }
     }
     Ok(all)

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind, Property, Role};
+use dsl::program::{ArgumentRole, Effect, Property, VerbKind};
 use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
-use engine::plan::effects::Change::Start;
-use engine::plan::effects::{Answer, Change, Effects};
+use engine::plan::effects::HostChange::Start;
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -21,7 +21,6 @@ use runtime::failed_read::{if_available, retried};
 use runtime::local_files;
 use runtime::session::Session;
 
-use crate::applications::pre_cordon::admission_tests;
 use crate::args::{InstallRuntimeArgs, OsUpgradeArgs, VerbArgs};
 use crate::checks::{Findings, nameless};
 use crate::components::settings::Kubelet;
@@ -35,22 +34,23 @@ use crate::preflight::check_machines::has_swap;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
 use crate::verb::Result;
+use crate::workloads::pre_cordon::admission_dry_runs;
 use crate::{document, node_test};
 
-pub(super) mod boot;
+pub(super) mod after_reboot;
 mod bypass;
 pub mod certificates;
 mod excluded_kubelets;
+pub(super) mod kubelet_start;
 mod l2_announcements;
 pub mod rehearsal;
-pub(super) mod start;
 mod swap;
 pub mod unfinished_runs;
 
 pub use crate::node_test::relaxed::notes as relaxed_tests;
 
 /// A finding, with the first step that it concerns.
-pub struct Found {
+pub struct StepFinding {
     /// The step.
     pub step: StepId,
     /// Whether it prevents the run. Otherwise it is a warning.
@@ -61,7 +61,7 @@ pub struct Found {
 
 /// What a plan does with one node.
 #[derive(Default)]
-struct Turn {
+struct NodeSteps {
     /// The first step that starts the kubelet or the runtime again.
     restart: Option<StepId>,
     boots: bool,
@@ -73,7 +73,7 @@ struct Turn {
     /// Whether the node has another package repository by then.
     changes_repository: bool,
     /// What the user's steps do until the node boots.
-    earlier: Effects,
+    earlier: HostEffects,
     /// An unknown binary before the first restart, if the run checks the node before each one.
     unknown_binary: Option<String>,
     /// Whether one of kup's verbs replaces the kubelet's configuration.
@@ -84,7 +84,7 @@ struct Turn {
 
 /// Checks a plan. The session must be that for probes.
 #[runtime::boxed]
-pub async fn check(plan: &Plan, session: Session) -> Vec<Found> {
+pub async fn check(plan: &Plan, session: Session) -> Vec<StepFinding> {
     let cx = context(session);
     let configures_swap = uploads_swap_setting(&cx, plan).await;
 
@@ -105,7 +105,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Found> {
         merge(&mut all, found);
     }
     for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
-        merge(&mut all, Found { step, refuses: false, finding });
+        merge(&mut all, StepFinding { step, refuses: false, finding });
     }
     for found in unfinished_runs::check(&cx, plan).await {
         merge(&mut all, found);
@@ -113,17 +113,17 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Found> {
 
     all.extend(too_deep(&cx, plan));
     all.extend(other_tool(plan, &cx.inventory));
-    all.extend(runtime_left_out(plan, &cx.inventory));
+    all.extend(runtime_excluded(plan, &cx.inventory));
     all.extend(excluded_kubelets::check(&cx, plan).await);
     all.extend(l2_announcements::warning(&cx, plan).await);
     all.extend(refused_pods(&cx, plan).await);
     all.extend(bypass::check(&cx, plan).await);
     for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
-        all.push(Found { step, refuses, finding });
+        all.push(StepFinding { step, refuses, finding });
     }
     let untested = node_test::of_plan::warnings(&cx, plan).await;
     for (step, finding) in untested.into_iter().chain(node_test::relaxed::warnings(&cx, plan).await) {
-        all.push(Found { step, refuses: false, finding });
+        all.push(StepFinding { step, refuses: false, finding });
     }
     all
 }
@@ -145,30 +145,30 @@ fn context(session: Session) -> Context {
         has_backups: true,
         repairs_node: false,
         accepted: Vec::new(),
-        applications: None,
+        workloads: None,
         node_tests: None,
     }
 }
 
 /// Returns whether a step is certain to run into a problem that exists now. An earlier command of the user could fix it.
 pub fn is_inevitable(plan: &Plan, id: StepId) -> bool {
-    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    let is_command = |step: &Step| step.kind == VerbKind::Command && step.work.is_wanted();
     !plan.step(id).maybe && !plan.steps[..id.0 as usize].iter().any(is_command)
 }
 
 /// Returns a finding if kup cannot read all commands of a step, because the other checks would miss what they do.
-fn too_deep(cx: &Context, plan: &Plan) -> Option<Found> {
+fn too_deep(cx: &Context, plan: &Plan) -> Option<StepFinding> {
     let step = plan.ids().find(|id| local_files::effects(plan.step(*id), &cx.playbook_dir).is_too_deep())?;
     let finding = nameless("its shell commands are nested too deeply to check; use variables".to_string());
-    Some(Found { step, refuses: true, finding })
+    Some(StepFinding { step, refuses: true, finding })
 }
 
 /// Returns a finding if the plan changes a version on a node that another tool owns.
-fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Found> {
+fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
         let changed: Vec<&str> = versioned(step).collect();
         if let Some(finding) = other_tools::cluster_api(inventory, &changed) {
-            return Some(Found { step: id, refuses: true, finding });
+            return Some(StepFinding { step: id, refuses: true, finding });
         }
     }
     None
@@ -176,32 +176,32 @@ fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Found> {
 
 /// Returns a finding if `container_runtime` is set, and the playbook upgrades a kubelet without its runtime. The copy of an older
 /// playbook does this.
-fn runtime_left_out(plan: &Plan, inventory: &Inventory) -> Option<Found> {
+fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
     plan.steps.iter().find(|step| step.action == "check runtime")?;
     let upgraded: BTreeSet<&str> =
         plan.steps.iter().filter(|step| InstallRuntimeArgs::is_of(step)).filter_map(node_of).collect();
 
-    let mut left_out = Vec::new();
+    let mut excluded = Vec::new();
     let mut first = None;
     for (id, step) in plan.ids().zip(&plan.steps) {
         let Some(name) = Name::KubeletInstalled.subject_in(&step.ensures) else { continue };
         let is_linux = inventory.nodes.get(name).is_some_and(|node| !node.windows);
         if is_linux && !upgraded.contains(name) {
             first.get_or_insert(id);
-            left_out.push(name.to_string());
+            excluded.push(name.to_string());
         }
     }
 
     let text = "`container_runtime` is set, but this playbook does not upgrade the runtime here";
     let hint = "add `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
-    let finding = Finding { places: left_out, ..RUNTIME.on("", text).with_hint(hint) };
-    Some(Found { step: first?, refuses: true, finding })
+    let finding = Finding { places: excluded, ..RUNTIME.on("", text).with_hint(hint) };
+    Some(StepFinding { step: first?, refuses: true, finding })
 }
 
 /// Returns what the steps with work do with each node.
-fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Turn> {
+fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, NodeSteps> {
     let inventory = &cx.inventory;
-    let mut turns: IndexMap<&str, Turn> = IndexMap::new();
+    let mut turns: IndexMap<&str, NodeSteps> = IndexMap::new();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.touches_cluster()) {
         let Some(name) = node_of(step) else { continue };
         let Some(node) = inventory.nodes.get(name) else { continue };
@@ -217,9 +217,10 @@ fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, Turn> {
 
         // An unknown binary does not count as a restart, or each script would get these checks.
         let effects = local_files::effects(step, &cx.playbook_dir);
-        let starts = |unit| step.kind == Kind::Command && effects.does_to(Start, Some(unit)) == Answer::Yes;
-        let boots = effects.does(Change::Reboot) == Answer::Yes || Name::Kernel.is_in(&step.ensures);
-        let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
+        let starts =
+            |unit| step.kind == VerbKind::Command && effects.does_to(Start, Some(unit)) == Certainty::Yes;
+        let boots = effects.does(HostChange::Reboot) == Certainty::Yes || Name::Kernel.is_in(&step.ensures);
+        let restarts_runtime = step.kind == VerbKind::Restart && step.has(Property::RestartsRuntime);
         let starts_runtime = boots || restarts_runtime || runtimes::units(node).into_iter().any(starts);
         if starts_runtime || writes_settings || node_test::restarts_kubelet(step, &effects) {
             if *turn.restart.get_or_insert(id) == id {
@@ -256,7 +257,8 @@ fn changes_minor(step: &Step, node: &Node) -> bool {
 
 /// Returns whether the new settings that the plan gives to all kubelets have `failSwapOn`.
 async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
-    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(Role::KubeletConfiguration)) else {
+    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(ArgumentRole::KubeletConfiguration))
+    else {
         return false;
     };
     // The step itself reports a file that it cannot read.
@@ -265,7 +267,7 @@ async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
     text.ok().flatten().is_some_and(|settings| settings.contains("failSwapOn"))
 }
 
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<Found> {
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> Vec<StepFinding> {
     let mut results = Vec::new();
     if let Some(step) = turn.restart {
         let result = retried(&cx.ports, || comes_back(cx, node, &turn)).await;
@@ -286,31 +288,35 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn) -> Vec<F
         for mut finding in findings.named {
             // A node that is down has nothing to lose, and the plan may be its repair.
             let refuses = (node.ready || node.outside_cluster) && !may_repair(&turn, node, &mut finding);
-            all.push(Found { step, refuses, finding });
+            all.push(StepFinding { step, refuses, finding });
         }
-        all.extend(findings.warnings.into_iter().map(|finding| Found { step, refuses: false, finding }));
+        all.extend(findings.warnings.into_iter().map(|finding| StepFinding {
+            step,
+            refuses: false,
+            finding,
+        }));
     }
     all
 }
 
 /// Reads a node, and finds what would keep it from working after its restart.
-async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> {
+async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findings> {
     let host = Host::named(cx, node);
-    let mut queries = start::queries();
+    let mut queries = kubelet_start::queries();
     queries.push(kubelet_certificate::query());
-    queries.extend(start::other_queries(node));
+    queries.extend(kubelet_start::other_queries(node));
     if turn.boots {
-        queries.extend(boot::queries(&host, node));
+        queries.extend(after_reboot::queries(&host, node));
         queries.extend(swap::queries());
     }
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
 
     let mut findings = Findings::default();
-    if start::has_own_kubelet(node) {
-        start::kubelet(&kubelet, &mut findings);
+    if kubelet_start::has_own_kubelet(node) {
+        kubelet_start::kubelet(&kubelet, &mut findings);
         findings.extend(kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?);
         if !turn.installs_kubelet {
-            start::installed_version(&kubelet.facts, &cx.inventory, &mut findings);
+            kubelet_start::installed_version(&kubelet.facts, &cx.inventory, &mut findings);
         }
         if turn.starts_runtime {
             configuration::check_start(&kubelet.facts, &mut findings);
@@ -322,7 +328,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
         }
     }
     if turn.boots {
-        boot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
+        after_reboot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
     }
     Ok(findings)
 }
@@ -330,21 +336,22 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn) -> Result<Findings> 
 /// Fails if swap or a missing disk would keep a node from returning. The run asks this just before a restart or a reboot, because
 /// the plan cannot tell what the user's steps achieve, or what changes during an approval.
 pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap): (bool, bool)) -> Result<()> {
-    let queries = [start::queries(), boot::queries(&Host::named(cx, node), node), swap::queries()];
+    let queries =
+        [kubelet_start::queries(), after_reboot::queries(&Host::named(cx, node), node), swap::queries()];
     // Without the permission to read this, the plan has warned.
     let read = if_available(Kubelet::read(cx, node, queries.concat()).await)?;
     let Some(mut kubelet) = read else { return Ok(()) };
     let mut findings = Findings::default();
     // A step may have given the kubelet a flag that systemd does not show yet.
-    let is_known = start::has_own_kubelet(node) && !kubelet.is_outdated();
+    let is_known = kubelet_start::has_own_kubelet(node) && !kubelet.is_outdated();
     if is_known && boots {
         swap::at_boot(cx, &mut kubelet, &mut findings).await?;
     }
     if is_known && !ends_swap && findings.named.is_empty() {
-        start::kubelet(&kubelet, &mut findings);
+        kubelet_start::kubelet(&kubelet, &mut findings);
     }
     if boots {
-        boot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
+        after_reboot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
     }
 
     // A step whose findings are all accepted would count as done, without its restart.
@@ -353,7 +360,7 @@ pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap):
 }
 
 /// Returns whether the plan makes a change that can repair a finding. kup cannot tell whether it succeeds, so it only warns.
-fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
+fn may_repair(turn: &NodeSteps, node: &Node, finding: &mut Finding) -> bool {
     if (turn.configures_swap && SWAP.is(finding))
         || (turn.configures_kubelet && BROKEN_CONFIGURATION.is(finding))
     {
@@ -361,15 +368,16 @@ fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
     }
 
     let mut repairs = vec![
-        (SWAP, Change::Swap, None),
-        (BROKEN_CONFIGURATION, Change::Kubelet, None),
-        (BROKEN_CONFIGURATION, Change::Runtime, None),
-        (LOST_AT_BOOT, Change::Disks, None),
-        (UNHELD_PACKAGES, Change::Holds, None),
-        (NOT_ENABLED, Change::Enable, Some("kubelet")),
+        (SWAP, HostChange::Swap, None),
+        (BROKEN_CONFIGURATION, HostChange::Kubelet, None),
+        (BROKEN_CONFIGURATION, HostChange::Runtime, None),
+        (LOST_AT_BOOT, HostChange::Disks, None),
+        (UNHELD_PACKAGES, HostChange::Holds, None),
+        (NOT_ENABLED, HostChange::Enable, Some("kubelet")),
     ];
-    repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
-    repairs.extend(turn.boots.then_some((SWAP, Change::Disks, None)));
+    repairs
+        .extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, HostChange::Enable, Some(unit))));
+    repairs.extend(turn.boots.then_some((SWAP, HostChange::Disks, None)));
 
     repairs.retain(|(kind, ..)| kind.is(finding));
     let best = repairs.iter().max_by_key(|(_, change, subject)| turn.earlier.does_to(*change, *subject));
@@ -379,8 +387,8 @@ fn may_repair(turn: &Turn, node: &Node, finding: &mut Finding) -> bool {
     let doubt = turn.unknown_binary.as_deref().filter(|_| SWAP.is(finding) || LOST_AT_BOOT.is(finding));
     let Some(binary) = cause.or(doubt) else { return false };
     finding.text += &match turn.earlier.does_to(change, subject) {
-        Answer::Yes => "; this is only a warning, because an earlier step may fix it".to_string(),
-        Answer::Unknown | Answer::No => doubt_about(binary),
+        Certainty::Yes => "; this is only a warning, because an earlier step may fix it".to_string(),
+        Certainty::Unknown | Certainty::No => doubt_about(binary),
     };
     true
 }
@@ -392,7 +400,7 @@ fn doubt_about(binary: &str) -> String {
 }
 
 /// Adds a finding. Equal ones of several nodes become one.
-fn merge(all: &mut Vec<Found>, new: Found) {
+fn merge(all: &mut Vec<StepFinding>, new: StepFinding) {
     for known in all.iter_mut().filter(|known| known.refuses == new.refuses && known.finding.leads) {
         let Finding { kind, text, hint, places, .. } = &mut known.finding;
         if *kind == new.finding.kind && *text == new.finding.text && *hint == new.finding.hint {
@@ -404,8 +412,8 @@ fn merge(all: &mut Vec<Found>, new: Found) {
 }
 
 /// Returns why the evicted pods could not be created again.
-async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Found> {
-    let tested = admission_tests::test_plan(cx, plan).await;
+async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
+    let tested = admission_dry_runs::test_plan(cx, plan).await;
     let dead = dead_webhooks(cx, plan, &tested.admitted).await;
 
     let mut all = Vec::new();
@@ -417,24 +425,24 @@ async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Found> {
         let is_addon = |step: &Step| step.changes() && step.has(Property::InstallsAddon);
         let may_be_repaired =
             plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
-        all.push(Found { step, refuses: refuses && !may_be_repaired, finding });
+        all.push(StepFinding { step, refuses: refuses && !may_be_repaired, finding });
     }
     all.extend(dead);
     all
 }
 
 /// Returns the webhooks without which the pods of the drained nodes cannot be created again.
-async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<Found> {
+async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<StepFinding> {
     let drains = || plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes() && step.drains());
     let (Some((step, _)), Some(kube)) = (drains().next(), &cx.ports.kube) else { return Vec::new() };
     let nodes: BTreeSet<&str> =
         drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
 
     match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes, admitted)).await {
-        Ok(dead) => dead.into_iter().map(|finding| Found { step, refuses: true, finding }).collect(),
+        Ok(dead) => dead.into_iter().map(|finding| StepFinding { step, refuses: true, finding }).collect(),
         Err(failure) => {
             let finding = nameless(format!("kup cannot check the admission webhooks: {failure}"));
-            vec![Found { step, refuses: false, finding: finding.with_hint(failure.hint) }]
+            vec![StepFinding { step, refuses: false, finding: finding.with_hint(failure.hint) }]
         }
     }
 }

@@ -12,7 +12,7 @@ workload = []
 pool = [{ name = "cache", count = 4, version = "v1.33.4" }, { name = "web", count = 4, version = "v1.33.4" }]
 "#;
 
-/// An application on the pool `cache` whose pods need longer to start than kup waits for a startup probe.
+/// A workload on the pool `cache` whose pods need longer to start than kup waits for a startup probe.
 const SLOW: &str = r#"workload = [{ name = "db", namespace = "shop", kind = "Deployment", replicas = 2, startup = "3h", pools = ["cache"] }]"#;
 
 const WORKERS: &str = "std/workers-only --sim c.toml --with x.kup";
@@ -59,7 +59,7 @@ fn a_pool_can_have_a_smaller_or_a_larger_batch_than_the_run() {
 }
 
 #[test]
-fn a_pool_can_have_its_own_rules_for_applications() {
+fn a_pool_can_have_its_own_rules_for_workloads() {
     let slow = |line: &str| {
         kup(&format!("at outage where {line}\n")).with("c.toml", POOLS.replace("workload = []", SLOW))
     };
@@ -126,7 +126,7 @@ fn approvals_add_up() {
 }
 
 #[test]
-fn the_test_of_a_canary_runs_on_the_first_matching_node_when_its_applications_are_back() {
+fn the_test_of_a_canary_runs_on_the_first_matching_node_when_its_workloads_are_back() {
     let shape =
         POOLS.replace("workload = []", &SLOW.replace("3h", "5m").replace("2,", "4,").replace("cache", "web"));
     let kup = kup("at canary where pool == \"web\" { after { read command \"smoke\" on=local } }\n")

@@ -18,7 +18,7 @@ struct Row {
     fault: Fault,
     end: String,
     /// Empty unless a step fails.
-    culprit: String,
+    root_cause: String,
     cause: String,
 }
 
@@ -38,9 +38,9 @@ fn rows() -> Vec<Row> {
         let mut words = line.split_whitespace();
         let fault = Fault::parse(words.next().unwrap()).unwrap();
         let end = words.next().unwrap().to_string();
-        let culprit = if end == "fails" { words.next().unwrap() } else { "" }.to_string();
+        let root_cause = if end == "fails" { words.next().unwrap() } else { "" }.to_string();
         let cause = words.collect::<Vec<&str>>().join(" ");
-        rows.push(Row { command: format!("{command} --fault {fault} --yes"), fault, end, culprit, cause });
+        rows.push(Row { command: format!("{command} --fault {fault} --yes"), fault, end, root_cause, cause });
     }
     rows
 }
@@ -52,18 +52,21 @@ fn top(page: &str) -> String {
     entities.iter().fold(section.to_string(), |text, (entity, plain)| text.replace(entity, plain))
 }
 
-/// Returns what is wrong with the culprit of a run, or with the time until it has failed.
-fn wrong_culprit(kup: &Kup, row: &Row) -> Option<String> {
-    if row.culprit.is_empty() {
+/// Returns what is wrong with the root cause of a run, or with the time until it has failed.
+fn wrong_root_cause(kup: &Kup, row: &Row) -> Option<String> {
+    if row.root_cause.is_empty() {
         return None;
     }
     let status = kup.run("status --json").json().remove(0);
-    let culprit = &status["culprits"][0];
-    let name = culprit["name"].as_str().filter(|name| !name.is_empty()).or(culprit["kind"].as_str());
-    let named =
-        format!("{}{}", name.unwrap_or_default(), if culprit["waiting_helps"] == false { "!" } else { "" });
-    if named != row.culprit.trim_end_matches('*') {
-        return Some(format!("the culprit is {named}, and not {}", row.culprit));
+    let root_cause = &status["culprits"][0];
+    let name = root_cause["name"].as_str().filter(|name| !name.is_empty()).or(root_cause["kind"].as_str());
+    let named = format!(
+        "{}{}",
+        name.unwrap_or_default(),
+        if root_cause["waiting_helps"] == false { "!" } else { "" }
+    );
+    if named != row.root_cause.trim_end_matches('*') {
+        return Some(format!("the culprit is {named}, and not {}", row.root_cause));
     }
 
     let events = kup.run("show --json").json();
@@ -71,7 +74,7 @@ fn wrong_culprit(kup: &Kup, row: &Row) -> Option<String> {
     let start =
         events.iter().find(|event| event["type"] == "attempt_started" && event["step"] == failed["step"])?;
     let seconds = (failed["at"].as_u64()? - start["at"].as_u64()?) / 1000;
-    (row.culprit.ends_with('!') && seconds > 120)
+    (row.root_cause.ends_with('!') && seconds > 120)
         .then(|| format!("waiting cannot help, but the step has waited for {seconds}s"))
 }
 
@@ -87,7 +90,7 @@ fn mistakes(row: &Row, exit: i32) -> Vec<String> {
     if ran.code != exit || ran.stderr.contains(&format!("{} did not occur", row.fault)) {
         return vec![format!("kup {}: exit code {}\n{screen}", row.command, ran.code)];
     }
-    if let Some(mistake) = wrong_culprit(&kup, row) {
+    if let Some(mistake) = wrong_root_cause(&kup, row) {
         return vec![format!("{}: {mistake}\n{screen}", row.fault)];
     }
     let views = match row.end.as_str() {

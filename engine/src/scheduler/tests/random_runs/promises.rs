@@ -86,7 +86,7 @@ impl World {
             }
             Event::AttemptStarted { step: id, .. } => vec![Gate::Step(*id)],
             // A skipped scope needs no approval.
-            Event::ScopeOpened { scope: id } if self.is_left_out(*id) => vec![],
+            Event::ScopeOpened { scope: id } if self.is_excluded(*id) => vec![],
             Event::ScopeOpened { scope: id } => {
                 self.gates_of(*id).into_iter().filter(|gate| !self.is_late(*gate)).collect()
             }
@@ -95,7 +95,7 @@ impl World {
         // Only the first change of a node must be inside the window.
         let begins = match event {
             Event::AttemptStarted { step: id, attempt: 1 } if !self.has_begun(*id) => Some(Gate::Step(*id)),
-            Event::ScopeOpened { scope: id } if !self.is_left_out(*id) => Some(Gate::Scope(*id)),
+            Event::ScopeOpened { scope: id } if !self.is_excluded(*id) => Some(Gate::Scope(*id)),
             _ => None,
         };
         if let Event::WorkFound { step, .. } = event
@@ -151,7 +151,7 @@ impl World {
         node_rollback::check(&self.plan, &self.journal, &self.done, event);
         let vertex = match event {
             Event::AttemptStarted { step: id, .. } => {
-                assert!(!self.is_left_out(self.plan.step(*id).scope), "{event:?}, and it is left out");
+                assert!(!self.is_excluded(self.plan.step(*id).scope), "{event:?}, and it is left out");
                 self.plan.step(*id).vertex
             }
             Event::StepSkipped { step: id, .. } => self.plan.step(*id).vertex,

@@ -1,0 +1,70 @@
+//! Decides whether a repeated command without a key resumes its run. A resume counts earlier steps as done, so a nightly
+//! backup would upload yesterday's dump. It is therefore reserved for runs that have something to lose.
+
+use dsl::program::{Effect, Property, VerbKind};
+use engine::component::versioned;
+use engine::event::Event;
+use engine::law::{self, OutOfService};
+use engine::plan::Step;
+use engine::scheduler::StepState;
+
+use super::is_upgrade;
+use crate::record::later_runs::has_changed;
+use crate::record::run_record::RunRecord;
+
+/// Completes the sentence "starting over would ...". Returns `None` if starting over is harmless.
+pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {
+    let plan = saved.plan();
+    let state = saved.state();
+    if is_upgrade(plan) {
+        return Some("abandon an upgrade");
+    }
+    if has_decision(saved) {
+        return Some("lose an approval or another decision");
+    }
+    if OutOfService::of(plan, &saved.recorded.events).nodes().next().is_some() {
+        return Some("abandon a node that is out of service");
+    }
+    if plan.ids().any(|id| disrupts(plan.step(id)) && has_changed(saved, id)) {
+        return Some("repeat a disruption");
+    }
+
+    // Work that needs several windows would never reach its last node.
+    if !state.awaited_windows.is_empty() {
+        return Some("lose its progress between maintenance windows");
+    }
+
+    let idle_time = saved.now(true) - saved.now(false);
+    for id in plan.ids() {
+        let step = plan.step(id);
+        let is_running = matches!(state.step(id).state, StepState::Running { .. }) && has_changed(saved, id);
+        if step.long && is_running && idle_time < step.timeout {
+            return Some("repeat a command that may still be running");
+        }
+    }
+    None
+}
+
+/// Returns whether a user has made a decision since the run started, or has been asked for one.
+fn has_decision(saved: &RunRecord) -> bool {
+    let state = saved.state();
+    let is_decision = |event: &Event| {
+        matches!(event, Event::ApprovalAsked { .. } | Event::ApprovalGiven { .. } | Event::SettingsChanged(_))
+    };
+    state.stops.is_paused_on_request()
+        || state.stops.abort.is_some()
+        || !state.excluded_nodes.is_empty()
+        || state.accepted.iter().any(|accepted| !saved.plan().accepted.contains(accepted))
+        || !saved.summary().waived.is_empty()
+        || saved.recorded.events.iter().any(|(_, event)| is_decision(event))
+}
+
+fn disrupts(step: &Step) -> bool {
+    let restarts_static_pod = step.kind == VerbKind::File && law::interrupted(step).is_some();
+    step.effect == Effect::DisruptsNode
+        || law::kept_out(step).is_some()
+        || restarts_static_pod
+        || step.has(Property::InstallsAddon)
+        || matches!(step.kind, VerbKind::Restart | VerbKind::Restore)
+        || versioned(step).next().is_some()
+}

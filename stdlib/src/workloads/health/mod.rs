@@ -1,0 +1,213 @@
+//! Decides whether a workload is as healthy as before, and if not, whether the run is at fault. `wait applications`, `wait pods`,
+//! `wait workloads`, `check workloads` and cluster checkpoints all ask [`judge`].
+//!
+//! ```text
+//! listed       workloads as their controllers report them
+//! hold         how long a pod must stay up after an exit
+//! habits       recognizes the exits that a workload had before the run
+//! attribution  finds the pods that fail through no fault of the run
+//! stability    decides whether the run makes a pod crash
+//! evidence     collects what the watch knows about one workload
+//! history      turns pod changes into the journal's history: crashes, rollouts and evictions
+//! crashes      holds good pods after one crash, and pauses after the next
+//! ```
+
+pub(super) mod attribution;
+pub(crate) mod controller_status;
+pub(crate) mod crashes;
+pub(super) mod evidence;
+mod habits;
+pub(super) mod history;
+mod hold;
+mod stability;
+
+use std::fmt;
+
+use engine::workload_history::UnrelatedCause;
+use engine::workloads::Count;
+
+/// The known facts about a workload. A caller leaves out the excuses that it does not grant.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    /// Its size before the run.
+    pub(crate) before: Count,
+    pub(crate) now: Count,
+    pub(crate) is_exempt: bool,
+    /// A node with `health=warn` from which its pods were evicted.
+    pub(crate) unawaited_on: Option<String>,
+    /// The number of ready pods that a user has accepted.
+    pub(crate) accepted: Option<u32>,
+    /// Its pods that have a negative priority and find no node.
+    pub(crate) displaced: u32,
+    pub(crate) unrelated: Option<Unrelated>,
+    /// Its pods that the excluded nodes account for.
+    pub(crate) excluded: u32,
+    /// Its pods for which another step waits.
+    pub(crate) awaited_elsewhere: u32,
+    /// Its pods that NotReady or cordoned nodes account for. Only checkpoints grant this, because later waits cover the nodes.
+    pub(crate) on_absent_nodes: u32,
+    /// Whether its pod template has changed. Only checkpoints grant this, because the run's own rollouts have their own waits.
+    pub(crate) has_new_template: bool,
+    pub(crate) stability: Stability,
+}
+
+/// The pods that a workload lacks through no fault of the run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Unrelated {
+    pub(crate) cause: UnrelatedCause,
+    pub(crate) pods: u32,
+    /// The number of its other pods.
+    pub(crate) others: u32,
+}
+
+/// Whether the run's changes make a workload crash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stability {
+    #[default]
+    Stable,
+    /// A pod crashes, but waiting will not show whether the run is the cause.
+    Undecided,
+    /// A pod has crashed, and has not stayed up for long since.
+    Unproven,
+    Repeating,
+}
+
+/// The verdict on a workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum WorkloadHealth {
+    Healthy,
+    /// It lacks pods, but kup does not wait for them.
+    Excused(Excuse),
+    Degraded,
+    /// It has its pods, but one of them may crash again.
+    Suspect,
+    /// It has regressed, even if its pods are Ready now.
+    Crashing,
+}
+
+/// Why kup does not wait for missing pods.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Excuse {
+    Exempt,
+    OnlyWarns(String),
+    NewTemplate,
+    Displaced,
+    Accepted,
+    Unrelated(UnrelatedCause),
+    Excluded,
+    AbsentNodes,
+    AwaitedElsewhere,
+}
+
+pub(crate) fn judge(evidence: &Evidence) -> WorkloadHealth {
+    let is_waived = evidence.is_exempt || evidence.unawaited_on.is_some() || evidence.accepted.is_some();
+    let stability = if is_waived { Stability::Stable } else { evidence.stability };
+
+    match (stability, judge_numbers(evidence)) {
+        (Stability::Repeating, _) => WorkloadHealth::Crashing,
+        (Stability::Unproven, WorkloadHealth::Healthy | WorkloadHealth::Excused(_)) => {
+            WorkloadHealth::Suspect
+        }
+        (Stability::Unproven | Stability::Undecided | Stability::Stable, health) => health,
+    }
+}
+
+fn judge_numbers(evidence: &Evidence) -> WorkloadHealth {
+    let Count { ready, wanted, .. } = evidence.now;
+    let mut needed = evidence.had();
+    if ready >= needed {
+        return WorkloadHealth::Healthy;
+    }
+
+    if evidence.is_exempt {
+        return WorkloadHealth::Excused(Excuse::Exempt);
+    }
+    if let Some(node) = &evidence.unawaited_on {
+        return WorkloadHealth::Excused(Excuse::OnlyWarns(node.clone()));
+    }
+    if evidence.has_new_template {
+        return WorkloadHealth::Excused(Excuse::NewTemplate);
+    }
+
+    // These can mean the same pods, so they do not add up.
+    let mut limits = vec![(Excuse::Displaced, wanted.saturating_sub(evidence.displaced))];
+    limits.extend(evidence.accepted.map(|accepted| (Excuse::Accepted, accepted)));
+    limits.extend(evidence.unrelated.map(|found| (Excuse::Unrelated(found.cause), found.lower(needed))));
+    for (excuse, limit) in limits {
+        needed = needed.min(limit);
+        if ready >= needed {
+            return WorkloadHealth::Excused(excuse);
+        }
+    }
+
+    if ready + evidence.excluded >= needed {
+        WorkloadHealth::Excused(Excuse::Excluded)
+    } else if ready + evidence.on_absent_nodes >= needed {
+        WorkloadHealth::Excused(Excuse::AbsentNodes)
+    } else if ready + evidence.excluded + evidence.awaited_elsewhere >= needed {
+        WorkloadHealth::Excused(Excuse::AwaitedElsewhere)
+    } else {
+        WorkloadHealth::Degraded
+    }
+}
+
+impl Evidence {
+    /// Returns whether the workload lacks pods without an excuse, whether or not it also crashes.
+    pub(crate) fn is_degraded(&self) -> bool {
+        judge_numbers(self) == WorkloadHealth::Degraded
+    }
+
+    /// Returns how many ready pods it had, without those that were scaled away.
+    pub(crate) fn had(&self) -> u32 {
+        self.before.kept(self.now.wanted).min(self.now.wanted)
+    }
+}
+
+impl Unrelated {
+    /// Returns how many of the `needed` pods remain. The extra pods of a rollout must not excuse any other pod.
+    pub(crate) fn lower(self, needed: u32) -> u32 {
+        needed.min(self.others.max(needed.saturating_sub(self.pods)))
+    }
+}
+
+impl fmt::Display for Excuse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Excuse::Exempt => "it is exempt by annotation",
+            Excuse::OnlyWarns(node) => return write!(f, "`health` is `warn` on {node}"),
+            Excuse::NewTemplate => "it is rolling out",
+            Excuse::Displaced => "its other pods have a negative priority and are unschedulable",
+            Excuse::Accepted => "this was accepted",
+            Excuse::Unrelated(cause) => cause.text(),
+            Excuse::Excluded => "its other pods belong to excluded nodes",
+            Excuse::AbsentNodes => "its other pods belong to unavailable nodes",
+            Excuse::AwaitedElsewhere => "another step is waiting for it",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_four(ready: u32) -> Evidence {
+        let before = Count { ready: 4, wanted: 4, may_stop: false };
+        Evidence { before, now: Count { ready, ..before }, ..Evidence::default() }
+    }
+
+    #[test]
+    fn the_surge_pods_of_a_broken_rollout_excuse_no_old_pod() {
+        let unrelated = Some(Unrelated { cause: UnrelatedCause::Rollout, pods: 2, others: 3 });
+        let excused = WorkloadHealth::Excused(Excuse::Unrelated(UnrelatedCause::Rollout));
+        assert_eq!(judge(&Evidence { unrelated, ..of_four(3) }), excused);
+        assert_eq!(judge(&Evidence { unrelated, ..of_four(2) }), WorkloadHealth::Degraded);
+    }
+
+    #[test]
+    fn only_a_user_can_excuse_repeated_crashes() {
+        let crashing = Evidence { stability: Stability::Repeating, has_new_template: true, ..of_four(4) };
+        assert_eq!(judge(&crashing), WorkloadHealth::Crashing);
+        assert_eq!(judge(&Evidence { accepted: Some(4), ..crashing.clone() }), WorkloadHealth::Healthy);
+        assert_eq!(judge(&Evidence { is_exempt: true, ..crashing }), WorkloadHealth::Healthy);
+    }
+}

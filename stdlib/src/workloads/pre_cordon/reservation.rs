@@ -1,0 +1,167 @@
+//! Finds out whether the workloads of a node can spare its pods, and counts these pods before the drain. A drain reserves all of them
+//! at once, because two drains could otherwise wait for each other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::plan;
+use engine::workloads::{Count, NodeNote};
+use rustc_hash::FxHashMap;
+
+use crate::workloads::controller::title;
+use crate::workloads::health::evidence::counts;
+use crate::workloads::rules::{CordonDecision, Counts, OtherDrains, OwnPods};
+use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
+use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
+use crate::workloads::watch::state::WatchState;
+
+/// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
+fn can_spare(
+    state: &WatchState,
+    index: WorkloadId,
+    node: &str,
+    own: OwnPods,
+    soon: u32,
+    counts: Counts,
+) -> bool {
+    let workload = &state.pods.workloads[index];
+    let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
+    let own_reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
+    let others = OtherDrains { reserved: soon + workload.reserved.saturating_sub(own_reserved) };
+    let is_awaited = || workload.taken.keys().any(|other| other != node && is_active(state, other));
+    // A node that is cordoned already has had its place in the queue.
+    let counts = Counts { spare: counts.spare.filter(|_| own_reserved == 0), ..counts };
+    counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == CordonDecision::Proceed
+}
+
+/// Returns whether the workloads of a noted node can still recover without another step of the run.
+fn is_active(state: &WatchState, node: &str) -> bool {
+    state.notes.nodes.get(node).is_some_and(|note| note.is_back && state.waits.contains_key(node))
+}
+
+/// Returns the first workload that cannot spare the pods of a node.
+pub(crate) fn blocking_workload(state: &mut WatchState, node: &str, now: Duration) -> Option<WaitObstacle> {
+    let (index, _) = state
+        .workloads_on(node, now)
+        .find(|(index, own)| !can_spare(state, *index, node, *own, 0, counts(state, *index, now)))?;
+
+    let obstacle = shortage(state, index, now);
+    let drained = state.pods.workloads[index].taken.keys().map(String::as_str);
+    let others = Vec::from_iter(drained.filter(|other| *other != node && state.pods.is_reserved(other)));
+    if others.is_empty() {
+        return Some(obstacle);
+    }
+
+    let (workload, others) = (title(&obstacle.place), plan::names(&others));
+    let reason = format!("{workload} cannot lose more replicas while {others} is out of service");
+    Some(WaitObstacle { reason: reason.into(), ..obstacle })
+}
+
+/// Returns the place of the first node for which the fewest workloads would have to wait.
+pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -> usize {
+    // The ready pods that each workload has on the nodes whose drain begins soon.
+    let mut soon = vec![0; state.pods.workloads.len()];
+    for node in &state.expected {
+        for pod in state.pods.present_on(node) {
+            soon[pod.workload.place()] += u32::from(pod.ready_since.is_some());
+        }
+    }
+
+    // Many nodes have the same workloads, so each is counted only once.
+    let mut counted: FxHashMap<WorkloadId, Counts> = FxHashMap::default();
+    let mut best = (usize::MAX, 0);
+    for (place, node) in nodes.iter().enumerate() {
+        let mut blocking = 0;
+        for (index, own) in state.workloads_on(node, now) {
+            let counts = *counted.entry(index).or_insert_with(|| counts(state, index, now));
+            if !can_spare(state, index, node, own, soon[index.place()], counts) {
+                blocking += 1;
+            }
+            // A node with as many obstacles as the best one cannot win.
+            if blocking == best.0 {
+                break;
+            }
+        }
+
+        best = best.min((blocking, place));
+        if best.0 == 0 {
+            break;
+        }
+    }
+    best.1
+}
+
+/// Adds the pods of a node to its note. Returns the sizes of the workloads whose note is missing or outdated.
+pub(crate) fn note_pods(
+    state: &WatchState,
+    node: &str,
+    note: &mut NodeNote,
+    now: Duration,
+) -> BTreeMap<String, Count> {
+    let mut counts = BTreeMap::new();
+    for (index, own) in state.workloads_on(node, now) {
+        let name = state.pods.name(index);
+        let workload = &state.pods.workloads[index];
+        let count = state.count(index);
+        if state.notes.counts.get(name) != Some(&count) {
+            counts.insert(name.to_string(), count);
+        }
+
+        // A repeated drain keeps the numbers of its first attempt.
+        if note.takes.contains_key(name) {
+            continue;
+        }
+
+        // Note how many pods the workload lacks for other reasons than drains.
+        let reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
+        let present_or_drained = workload.available() + state.taken_by_others(index, node, reserved);
+        // A pod that is starting counts as taken, so that kup waits for the one that replaces it.
+        let starting = u32::from(own.ready == 0 && !workload.budgets.is_empty());
+        let lacked = state.need(index).saturating_sub(present_or_drained + starting);
+        if lacked > 0 {
+            note.lacked.insert(name.to_string(), lacked);
+        }
+        note.takes.insert(name.to_string(), own.ready);
+    }
+
+    // Note the pods that do not move: those that stay on the node, and those that end.
+    for pod in state.pods.on(node) {
+        let name = state.pods.name(pod.workload);
+        let workload = &state.pods.workloads[pod.workload];
+        match workload.role {
+            DrainRole::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
+                note.stay.insert(name.to_string());
+            }
+            DrainRole::Ends => {
+                note.ends.insert(name.to_string());
+            }
+            DrainRole::Stays | DrainRole::Moves => {}
+        }
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workloads::watch::tests::{NOW, drain, state_with, web};
+
+    #[test]
+    fn a_node_waits_while_another_drain_takes_pods_of_the_same_workload() {
+        for (pods, drained, expected) in [
+            ("a@w1 b@w2 c@w3", None, None),
+            ("a@w1 b@w2 c@w3", Some("w2"), Some("cannot lose more replicas while w2 is out of service")),
+            ("a@w1 b@w2:starting c@w3", None, Some("has 2 ready pods (was 3)")),
+            ("a@w3 b@w2 c@w3", Some("w2"), None),
+        ] {
+            let mut state = state_with(pods);
+            web(&mut state, 3);
+            drained.inspect(|node| drain(&mut state, node));
+
+            let reason = blocking_workload(&mut state, "w1", NOW).map(|obstacle| obstacle.reason.to_string());
+
+            assert_eq!(reason.is_some(), expected.is_some(), "{pods}: {reason:?}");
+            assert!(reason.unwrap_or_default().contains(expected.unwrap_or_default()), "{pods}");
+        }
+    }
+}
