@@ -9,6 +9,15 @@ use crate::plan::Step;
 /// kube-proxy of a DaemonSet.
 pub const CLUSTER: &str = "cluster";
 
+/// By how many minor versions a kubelet may be older than the newest API server.
+/// <https://kubernetes.io/releases/version-skew-policy/#kubelet>
+pub const KUBELET_SKEW: u32 = 3;
+
+/// Returns the allowed skew for a kubelet's minor version. It was two before v1.25.
+pub fn kubelet_skew(minor: u32) -> u32 {
+    if minor < 25 { 2 } else { KUBELET_SKEW }
+}
+
 /// The names of the claims about versions, with their components.
 const COMPONENTS: [(Name, ComponentKind); 5] = [
     (Name::ApiServer, ComponentKind::ApiServer),
@@ -54,7 +63,7 @@ impl ComponentKind {
         match self {
             ComponentKind::ApiServer => (newer + older).saturating_sub(1),
             ComponentKind::Controllers => newer + older.saturating_sub(1),
-            ComponentKind::Kubelet => newer + older.saturating_sub(if own < 25 { 2 } else { 3 }),
+            ComponentKind::Kubelet => newer + older.saturating_sub(kubelet_skew(own)),
             // kubeadm upgrades it together with the control plane, so it does not become too old.
             ComponentKind::KubeProxy => newer,
         }

@@ -1,5 +1,5 @@
-//! The law `one-control-plane-at-a-time` during a run. A server is a control plane node, or a host with a member of etcd. A step
-//! may take one away only if all others work, or if it repairs the server with the worst problem.
+//! Protects etcd's quorum during a run, as the law `one-control-plane-at-a-time`. A server is a control plane node, or an etcd host.
+//! A step may take one away only if all others work, or if it repairs the server with the worst problem.
 
 use dsl::program::Effect;
 
@@ -83,8 +83,8 @@ pub fn takes_server_away(plan: &Plan, inventory: &Inventory) -> bool {
     nodes.any(|node| inventory.nodes.get(node).is_some_and(is_server))
 }
 
-/// Returns the conflict of a step on a server with another server that is out of service.
-pub(super) fn outage(
+/// The rule for etcd's quorum. Returns the conflict of a step on a server with another server that is out of service.
+pub(super) fn etcd_quorum_conflict(
     step: &Step,
     node: &str,
     cluster: &LiveCluster,

@@ -10,7 +10,7 @@ use dsl::value::Version;
 
 use super::Law;
 use super::etcd_quorum::{
-    self, ServerProblem, ServerSeverity, commanded, interrupted_by_undo, outage, taken_away,
+    self, ServerProblem, ServerSeverity, commanded, etcd_quorum_conflict, interrupted_by_undo, taken_away,
 };
 use super::versions::{own_version, server_version};
 use crate::claim::Name;
@@ -152,7 +152,7 @@ impl Guard {
                 |later: StepId| plan.step(later).changes() && plan.subject(later) == Some(broken);
             !in_loop && plan.ids().skip(id.0 as usize).any(changes_it)
         };
-        let mut conflict = outage(step, node, cluster, &is_repaired)?;
+        let mut conflict = etcd_quorum_conflict(step, node, cluster, &is_repaired)?;
         conflict.fix.push_str(
             "; if the command is part of the repair, add `allow one-control-plane-at-a-time \"reason\"` to it and start a new run",
         );
@@ -289,7 +289,7 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
 /// Returns the conflict of a step with the servers of the cluster. `found` are the states before and after the step, as its
 /// check has found them.
 pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
-    let outage = taken_away(step).and_then(|node| outage(step, node, cluster, &|_| false));
+    let outage = taken_away(step).and_then(|node| etcd_quorum_conflict(step, node, cluster, &|_| false));
     outage.or_else(|| forward_skew(step, found, cluster)).or_else(|| {
         let from = minor(found.0)?;
         let to = minor(found.1).filter(|to| *to < from)?;
@@ -306,7 +306,8 @@ pub(crate) fn restored_minor(step: &Step, before: Option<u32>) -> Option<u32> {
 
 /// Returns the conflict of a verb that undoes its own step with the cluster. `before` is the minor version that the step has found.
 pub(crate) fn own_undo_conflict(step: &Step, before: Option<u32>, cluster: &LiveCluster) -> Option<Conflict> {
-    let outage = interrupted_by_undo(step).and_then(|node| outage(step, node, cluster, &|_| false));
+    let outage =
+        interrupted_by_undo(step).and_then(|node| etcd_quorum_conflict(step, node, cluster, &|_| false));
     outage.or_else(|| {
         let to = restored_minor(step, before)?;
         skew(step, own_version(step), to, cluster).or_else(|| newer_kubelet(step, to, cluster))

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use dsl::value::Version;
+use engine::component::kubelet_skew;
 use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::Node;
 use runtime::action::Context;
 use serde_json::Value as Json;
 use stdlib::checks::{Findings, nameless};
-use stdlib::release::skew::lag;
 use stdlib::verb::Result;
 use stdlib::{api, args};
 
@@ -175,7 +175,9 @@ fn check_versions(
         } else if is_failed(state) {
             add_broken::<AksPart>(name, &state_with_cause(pool), left.contains(name), findings);
         }
-        if let Some(version) = version.filter(|version| version.minor + lag(version.minor()) < to.minor) {
+        if let Some(version) =
+            version.filter(|version| version.minor + kubelet_skew(version.minor) < to.minor)
+        {
             findings.refuse_text(too_old(AksPart::WHAT, name, version, to));
         }
     }

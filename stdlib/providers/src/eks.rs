@@ -7,6 +7,7 @@
 
 use async_trait::async_trait;
 use dsl::value::{Minor, Value, Version};
+use engine::component::kubelet_skew;
 use engine::inventory::Node;
 use engine::problem::{Failure, Note};
 use runtime::action::Context;
@@ -16,7 +17,6 @@ use stdlib::api;
 use stdlib::args::{self, EksNodeGroupArgs, Force, VerbArgs};
 use stdlib::checks::{Findings, nameless};
 use stdlib::host::background;
-use stdlib::release::skew::lag;
 use stdlib::verb::{Result, first_of};
 
 use crate::budgets::protected_pod;
@@ -238,7 +238,9 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
         let hint = "move its pods to a new AL2023 or Bottlerocket node group, or add it to `leave`";
         findings.refuse(nameless(text).with_hint(hint));
     }
-    if let Some(version) = minor(version).filter(|version| version.minor + lag(*version) < to.minor) {
+    if let Some(version) =
+        minor(version).filter(|version| version.minor + kubelet_skew(version.minor) < to.minor)
+    {
         findings.refuse_text(too_old(EksPart::WHAT, name, version, to));
     }
 }

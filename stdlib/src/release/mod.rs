@@ -7,6 +7,7 @@ pub mod removed_flags;
 pub mod skew;
 
 use dsl::value::{Minor, Version};
+use engine::component::KUBELET_SKEW;
 use engine::upgrade_path::ReleaseTable;
 use jiff::SignedDuration;
 use jiff::civil::Date;
@@ -68,8 +69,8 @@ struct LaterEtcd {
 pub(crate) struct Table {
     /// The day on which the table was last compared with its sources.
     pub(crate) known_until: Date,
-    /// How many minor versions a kubelet may be older than the apiserver.
-    kubelets_behind: u32,
+    /// The kubelet's skew in a user's table from kup 0.9.0 or earlier.
+    kubelets_behind: Option<u32>,
     release: Vec<MinorRelease>,
 }
 
@@ -123,7 +124,7 @@ impl Table {
         };
         ReleaseTable {
             releases: self.release.iter().filter(|release| release.is_out()).map(stop).collect(),
-            kubelet_skew: self.kubelets_behind,
+            kubelet_skew: self.kubelets_behind.unwrap_or(KUBELET_SKEW),
             kubelet_stops: removed_flags::kubelet_stops(),
         }
     }

@@ -1,6 +1,6 @@
-//! The versions that the components of a cluster have, and how far they may be apart.
+//! The versions that the components of a cluster have. `engine/src/component.rs` defines the allowed skew.
 
-use dsl::value::{Minor, Version};
+use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 
@@ -22,10 +22,4 @@ pub(crate) fn apiservers(cluster: &Inventory) -> Vec<(&str, Version)> {
         Some(version) if of_nodes.is_empty() => vec![("the cluster", version.release())],
         _ => of_nodes,
     }
-}
-
-/// Returns how many minor releases a kubelet may be older than the newest apiserver: three, or two
-/// before v1.25. https://kubernetes.io/releases/version-skew-policy/
-pub fn lag(kubelet: Minor) -> u32 {
-    if kubelet.minor < 25 { 2 } else { 3 }
 }

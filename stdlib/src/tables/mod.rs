@@ -79,6 +79,8 @@ impl TableFile {
         if let Some(runtimes) = moved_rows::add(host::runtimes::TABLE.built_in().1, name, &text) {
             host::runtimes::TABLE.check(&runtimes).map_err(|error| broken(error.message().to_string()))?;
         }
+        // Earlier versions of kup exported this key.
+        all.remove("kubelets_behind");
         let given = keys(&all);
         let known = keys(&table.built_in().1.parse().unwrap_or_default());
         // The parser would skip a key with a typo, or one that only a newer kup understands.
@@ -296,6 +298,12 @@ mod tests {
             assert!(error.contains(cause) && error.contains(NAME), "{error}");
         }
         assert!(read(&[&new, &format!("{new}# other\n")]).unwrap_err().message.contains("differs from"));
+    }
+
+    #[test]
+    fn a_table_of_versions_may_still_have_the_kubelet_skew() {
+        let text = format!("kubelets_behind = 3\n{}", find("versions.toml").unwrap().built_in().1);
+        assert!(TableFile::new("versions.toml", "t", &text).is_ok());
     }
 
     #[test]

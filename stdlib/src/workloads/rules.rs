@@ -9,6 +9,16 @@
 //! | Will this PDB ever allow an eviction? | [`Pdb::verdict`] |
 //! | May a pod be deleted past its PDB? | [`Counts::delays_deletion`] |
 //! | Does a pod wait for a sidecar injector? | [`InjectorOutage::holds_clients`] |
+//!
+//! The other drain rules need the pods themselves:
+//!
+//! | question | function |
+//! | --- | --- |
+//! | Is a pod evicted or skipped, or does it block the drain? | `verdict` in `stdlib/src/node/drain/filters.rs` |
+//! | May a drain destroy an emptyDir, a Job or a pod without a controller? | `Losses::add` in `stdlib/src/node/drain/data_loss.rs` |
+//! | Is an eviction repeated after a 429? | `evict` in `stdlib/src/node/drain/eviction.rs` |
+//! | In which order do a node's pods leave? | `eviction_order` in `stdlib/src/workloads/eviction/mod.rs` |
+//! | Would an evicted pod preempt another one? | `stdlib/src/workloads/pre_cordon/preemption.rs` |
 
 use std::time::Duration;
 

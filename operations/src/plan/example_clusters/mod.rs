@@ -10,6 +10,7 @@ use dsl::program::{ArgumentRole, Effect, Param, ParamRole, Program, TaskBody, Ve
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
+use engine::component::KUBELET_SKEW;
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
@@ -456,7 +457,11 @@ impl Shape {
         Inventory {
             cluster: "example".to_string(),
             version: Some(versions.control_plane.clone()),
-            releases: ReleaseTable { releases: minors.collect(), kubelet_skew: 3, kubelet_stops: Vec::new() },
+            releases: ReleaseTable {
+                releases: minors.collect(),
+                kubelet_skew: KUBELET_SKEW,
+                kubelet_stops: Vec::new(),
+            },
             nodes: nodes.map(|node| (node.name.clone(), node)).collect(),
             ..Inventory::default()
         }

@@ -3,6 +3,7 @@
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
+use engine::component::kubelet_skew;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use runtime::action::Context;
@@ -14,7 +15,6 @@ use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::checks::nameless;
 use crate::finding::VERSION_SKEW;
 use crate::health::lost_node::NodeAbsence;
-use crate::release::skew::lag;
 use crate::verb::Result;
 
 struct Excluded {
@@ -41,7 +41,7 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
 
     let mut furthest = None;
     for (step, to) in hops {
-        let is_too_old = |node: &&Excluded| to.minor > node.kubelet.minor + lag(node.kubelet.minor());
+        let is_too_old = |node: &&Excluded| to.minor > node.kubelet.minor + kubelet_skew(node.kubelet.minor);
         let old: Vec<&Excluded> = excluded.iter().filter(is_too_old).collect();
         let Some(oldest) = old.iter().map(|node| &node.kubelet).min() else {
             furthest = Some(to);
