@@ -44,7 +44,7 @@ const GROUPS: [(&str, &str); 9] = [
     ("Workload downtime", "url max_downtime surge health recovery_timeout gates balancer_wait"),
     ("API downtime", "max_api_downtime graceful_shutdown api_leave api_join"),
     ("Add-ons, etcd and the container runtime", "addons charts conflicts etcd_patch container_runtime"),
-    ("Mirrors and versions", "mirror key runtime_mirror windows_from windows candidates"),
+    ("Mirrors and versions", "mirror key runtime_mirror windows_from candidates"),
     (
         "kubeadm and extra steps",
         "patches skip_phases ignore_preflight_errors overwrite_edits omitted turn_off",
@@ -59,7 +59,7 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("first(etcd)", "default: the first member"),
     ("first(control_plane).apiserver", "default: the control plane version"),
     ("snapshots", "default: the value of `snapshots`"),
-    ("windows", "default: the value of `windows`"),
+    ("windows", "default `\"https://dl.k8s.io/release\"`"),
 ];
 
 const COMMON: &str = "
@@ -76,6 +76,9 @@ const END: &str = "
 
 The old names of renamed settings keep working, such as `way_back` for `rollback_window`.
 ";
+
+/// An old name that is still a parameter. The page omits it.
+const OLD_NAME: &str = "windows";
 
 /// The line of each setting, by the text of the file that declares it and its position there.
 #[derive(Default)]
@@ -139,7 +142,7 @@ fn the_help_of_an_upgrade_leads_to_all_settings() {
     let playbooks = shipped::all().chain(shipped::extensions()).map(|one| one.text);
     for text in playbooks.chain(modules().iter().map(|(_, text)| *text)) {
         for name in text.lines().filter_map(|line| line.strip_prefix("param ")?.split(':').next()) {
-            assert!(listed.contains(current(name)), "`kup doc settings` lacks `{name}`");
+            assert!(name == OLD_NAME || listed.contains(current(name)), "`kup doc settings` lacks `{name}`");
         }
     }
 }
@@ -148,7 +151,8 @@ impl Rows {
     /// Adds the parameters of a playbook, its modules and its extensions.
     fn add(&mut self, playbook: &str, extensions: &[PathBuf]) {
         let checked = compile::read(Path::new(playbook), &[], extensions).unwrap();
-        for param in &checked.program.as_ref().expect(playbook).params {
+        let params = &checked.program.as_ref().expect(playbook).params;
+        for param in params.iter().filter(|param| param.name != OLD_NAME) {
             let of_file = self.0.entry(checked.sources.text(param.span.file).to_string()).or_default();
             of_file.insert(param.span.start, row(param, &checked.sources));
         }
