@@ -37,8 +37,8 @@ macro_rules! docs {
 
 /// All pages in `docs`, except the table of contents. Add new pages here and to that table.
 static PAGES: &[ManualPage] = docs![
-    "air-gap" "automation" "commands" "customize" "drains" "findings" "getting-started" "how-it-works" "json"
-    "maintain" "managed" "measurements" "monitoring" "production" "requirements" "roll-back" "runtime"
+    "air-gap" "automation" "commands" "customize" "drains" "findings" "gates" "getting-started" "how-it-works"
+    "json" "maintain" "managed" "measurements" "monitoring" "production" "requirements" "roll-back" "runtime"
     "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
 ];
 
