@@ -10,8 +10,11 @@ use serde_json::Value as Json;
 use super::apply::Server;
 use crate::support::{Kup, binary, repository, tool};
 
-/// Returns the code block of the guide whose first line names a file.
+/// Returns an example file, or the code block of the guide whose first line names a file.
 fn file(name: &str) -> String {
+    if name.starts_with("playbooks/") {
+        return fs::read_to_string(repository().join(name)).unwrap();
+    }
     let guide = fs::read_to_string(repository().join("docs/automation.md")).unwrap();
     let (_, rest) =
         guide.split_once(&format!("\n# {name}\n")).unwrap_or_else(|| panic!("the guide has no {name}"));
@@ -75,7 +78,7 @@ fn the_workflow_for_github_actions_applies_the_fleet() {
 #[test]
 fn the_pipeline_for_gitlab_applies_the_fleet() {
     let runner = Runner::new();
-    let job = &runner.read(".gitlab-ci.yml")["apply"];
+    let job = &runner.read("playbooks/examples/fleet-gitlab-ci.yml")["apply"];
     let lines = [vec!["git clone -q origin job; cd job".to_string()], texts(&job["script"])].concat();
     runner.twice(&lines, &job["variables"]["KUP_STATE_DIR"]);
 }
@@ -83,7 +86,8 @@ fn the_pipeline_for_gitlab_applies_the_fleet() {
 #[test]
 fn the_cronjob_applies_the_fleet() {
     let runner = Runner::new();
-    let pod = &runner.read("cronjob.yaml")["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+    let cronjob = runner.read("playbooks/examples/fleet-cronjob.yaml");
+    let pod = &cronjob["spec"]["jobTemplate"]["spec"]["template"]["spec"];
     let git = &pod["initContainers"][0];
     let kup = &pod["containers"][0];
     let state = &kup["env"][0];
@@ -128,5 +132,5 @@ fn a_real_api_server_accepts_the_cronjob_and_the_jobs_of_a_fleet() {
     let before = objects();
     kup.run("fleet apply").exits(0).prints("all   open");
     assert_eq!(before, objects());
-    server.kubectl_apply("kup", &file("cronjob.yaml"), &["--validate=strict"]);
+    server.kubectl_apply("kup", &file("playbooks/examples/fleet-cronjob.yaml"), &["--validate=strict"]);
 }
