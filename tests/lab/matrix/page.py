@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""page.py [--check]: writes the measured parts of the manual and the lab's README from results.jsonl, or only checks them.
+"""page.py [--check]: writes the measured parts of kup's README and the lab's README from results.jsonl, or only checks them.
 
 Each table names its versions, so a run stays in it until a newer kup has repeated that run."""
 
@@ -111,16 +111,7 @@ def comparison_table(runs: list[dict]) -> list[str]:
 
 
 def comparison_section(runs: list[dict]) -> list[str]:
-    lines = [
-        "## kup and a manual upgrade",
-        "",
-        (
-            "The manual upgrade is a script with the commands from the Kubernetes documentation, and no time for typing. "
-            "kup's time includes its checks, downloads, etcd snapshot and node tests. API downtime is the time during which "
-            "a client's reads and writes fail or take more than two seconds, averaged over four clients."
-        ),
-        "",
-    ]
+    lines = []
     for nodes, compared in comparisons(runs).items():
         lines += [f"### {COMPARED_CLUSTERS[nodes]}", "", *comparison_table(compared)]
     return lines
@@ -149,7 +140,7 @@ def fault_section(runs: list[dict]) -> list[str]:
         "the fault to clear and runs `kup resume`. An object is lost if the API server acknowledged it during the upgrade and "
         "no longer has it. These runs are too few to give a failure rate."
     )
-    return ["## Upgrades with random faults", "", introduction, "", *tables]
+    return ["### Upgrades with random faults", "", introduction, "", *tables]
 
 
 def other_section(runs: list[dict]) -> list[str]:
@@ -164,8 +155,8 @@ def other_section(runs: list[dict]) -> list[str]:
     return table(header, [[*cells, str(count)] for cells, count in results.items()]) if results else []
 
 
-def measurements(runs: list[dict]) -> list[str]:
-    return [*comparison_section(runs), *fault_section(runs)]
+def recorded_results(runs: list[dict]) -> list[str]:
+    return [*comparison_section(runs), *fault_section(runs), "### Other scenarios", "", *other_section(runs)]
 
 
 def averages(runs: list[dict]) -> list[str]:
@@ -184,30 +175,37 @@ def averages(runs: list[dict]) -> list[str]:
     return [time, downtime(passed), share(requests, "failed_requests", "requests"), str(len(runs))]
 
 
+def fault_summary(runs: list[dict]) -> str:
+    finished = [run for run in runs if run["passed"]]
+    resumed = sum(bool(run["pauses"]) for run in finished)
+    return f"{len(finished)} of {len(runs)} finished, {resumed} of them after `kup resume` ({versions(runs[0])})"
+
+
 def headline(runs: list[dict]) -> list[str]:
+    """Returns the README's figures. Each one names its kup version, and none mixes two versions."""
     rows = []
     sources: dict[str, list[str]] = {}
     for nodes, compared in comparisons(runs).items():
         for name in sorted(set(map(method, compared))):
-            rows.append([nodes, name, *averages([run for run in compared if method(run) == name])])
-        sources.setdefault(versions(compared[0]), []).append(nodes)
+            label = name.replace("kup", f"kup {compared[0]['kup']}", 1)
+            rows.append([nodes, label, *averages([run for run in compared if method(run) == name])])
+        sources.setdefault(f"{compared[0]['from']} to {compared[0]['to']}", []).append(nodes)
 
-    source = "; ".join(text if len(sources) == 1 else f"{' and '.join(sizes)}: {text}" for text, sizes in sources.items())
-    sentences = [f'These are averages from small real clusters ({source}). "By hand" is a script of the documented kubeadm commands.']
-
-    if faulty := fault_runs(runs):
-        finished = [run for run in faulty if run["passed"]]
-        resumed = sum(bool(run["pauses"]) for run in finished)
-        sentences.append(
-            f"Of {len(faulty)} upgrades with a random fault, such as a power loss or a full disk, {len(finished)} finished, "
-            f"{resumed} of them after `kup resume` ({'; '.join(sorted(set(map(versions, faulty))))})."
-        )
+    source = "; ".join(text if len(sources) == 1 else f"{text} on {' and '.join(sizes)}" for text, sizes in sources.items())
+    sentences = [
+        f"These are averages from small real clusters (Kubernetes {source}).",
+        '"By hand" is a script of the documented kubeadm commands.',
+    ]
+    if groups := grouped(fault_runs(runs), versions):
+        summaries = "; ".join(map(fault_summary, reversed(groups)))
+        sentences.append(f"Of the upgrades with a random fault, such as a power loss or a full disk, {summaries}.")
+    sentences.append("See [the method](docs/measurements.md#timed-upgrades) and [each run](tests/lab/README.md#recorded-results).")
 
     header = ["control plane nodes + workers", "upgrade", "time", "API downtime", "failed application requests", "runs"]
-    return [*table(header, rows), " ".join([*sentences, "[Measurements](docs/measurements.md) lists each of these runs."]), ""]
+    return [*table(header, rows), " ".join(sentences), ""]
 
 
-PAGES = {"README.md": headline, "docs/measurements.md": measurements, "tests/lab/README.md": other_section}
+PAGES = {"README.md": headline, "tests/lab/README.md": recorded_results}
 
 
 def text(page: str) -> str:

@@ -50,16 +50,28 @@ class Figures(unittest.TestCase):
         runs = [*OLD, run("by-hand", "0.2.0", "3+2"), *(run("hop", "0.2.0", "3+2") | hop for hop in hops)]
         text = "\n".join(page.headline(runs))
 
-        self.assertIn("| 1+2 | kup | 5m00s | not measured | 0 of 100 |", text)
-        self.assertIn("| 3+2 | kup | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
-        self.assertIn("1+2: kup 0.1.0, Kubernetes v1.36.8 to v1.37.3; 3+2: kup 0.2.0", text)
+        self.assertIn("| 1+2 | kup 0.1.0 | 5m00s | not measured | 0 of 100 |", text)
+        self.assertIn("| 3+2 | kup 0.2.0 | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
+        self.assertIn("(Kubernetes v1.36.8 to v1.37.3)", text)
+
+    def test_the_readme_counts_the_faults_of_each_version(self) -> None:
+        failed = fault("0.2.0", 3) | {"passed": False}
+        text = "\n".join(page.headline([*OLD, fault("0.1.0", 1) | {"pauses": ["drain"]}, fault("0.2.0", 2), failed]))
+
+        self.assertIn("1 of 2 finished, 0 of them after `kup resume` (kup 0.2.0, ", text)
+        self.assertIn("1 of 1 finished, 1 of them after `kup resume` (kup 0.1.0, ", text)
 
     def test_more_workers_and_batches_get_their_own_rows(self) -> None:
         batched = run("hop", "0.2.0", "1+8", batch="25%", command="matrix/run hop --batch 25%", seconds=200)
         rows = page.headline([*OLD, batched, run("by-hand", "0.2.0", "1+8"), run("hop", "0.2.0", "1+8")])[2:7]
         self.assertEqual(
             [row.split(" | not measured")[0] for row in rows[1:]],
-            ["| 1+2 | kup | 5m00s", "| 1+8 | by hand | 5m00s", "| 1+8 | kup | 5m00s", "| 1+8 | kup with `batch=25%` | 3m20s"],
+            [
+                "| 1+2 | kup 0.1.0 | 5m00s",
+                "| 1+8 | by hand | 5m00s",
+                "| 1+8 | kup 0.2.0 | 5m00s",
+                "| 1+8 | kup 0.2.0 with `batch=25%` | 3m20s",
+            ],
         )
 
 
