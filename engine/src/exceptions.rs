@@ -1,4 +1,4 @@
-//! The exceptions of a run: the nodes that it has left out or lost. A run with exceptions is "done, except" these nodes.
+//! The exceptions of a run: the nodes that it has excluded or lost. A run with exceptions is "done, except" these nodes.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Finds where the way back ends: at the first change without an undo. Often only the run decides which step this is: it
+//! Finds the point of no return: the first change without an undo. Often only the run decides which step this is: it
 //! decides about each `when` and about the order of some lanes, and lanes can run at the same time.
 
 use super::{Plan, ScopeKind, StepId, Undo, Vertex};

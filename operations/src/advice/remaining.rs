@@ -1,4 +1,4 @@
-//! The work that remains after a run for the nodes that it has left out, lost or left behind, or that have joined, and the command for it.
+//! The work that remains after a run for the nodes that it has excluded, lost or left behind, or that have joined, and the command for it.
 
 use engine::claim::Name;
 use engine::component::versioned;

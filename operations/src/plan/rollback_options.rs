@@ -1,4 +1,4 @@
-//! The way back from each phase of a run, and from its snapshot of etcd, with complete commands.
+//! How to roll back from each phase of a run, and from its etcd snapshot, with complete commands.
 
 use std::path::{Path, PathBuf};
 

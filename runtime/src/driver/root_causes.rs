@@ -1,4 +1,4 @@
-//! What the driver does about root causes: it keeps pods away from broken nodes that are left out, and looks for
+//! Handles root causes in the driver: it keeps pods away from broken nodes that are excluded, and looks for
 //! lost control plane nodes when a run stops.
 
 use engine::event::Event;

@@ -1,4 +1,4 @@
-//! The one layout of a plan: its stages, its checks, its impact, its duration and its way back. The details have all of it. The
+//! The one layout of a plan: its stages, its checks, its impact, its duration and its rollback. The details have all of it. The
 //! summary has every warning and note too, but shortens the lists of nodes and workloads.
 
 use dsl::value::Value;

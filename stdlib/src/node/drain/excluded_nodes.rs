@@ -1,4 +1,4 @@
-//! Keeps pods away from a broken node that a run leaves out. Such a node is often the emptiest one, so the scheduler sends it the
+//! Keeps pods away from a broken node that a run excludes. Such a node is often the emptiest one, so the scheduler sends it the
 //! pods of each further drain.
 
 use async_trait::async_trait;
