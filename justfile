@@ -4,7 +4,7 @@ ci:
 
 # The check for each change.
 check:
-    tests/change.sh
+    tests/scripts/change.sh
 
 # The tests on a real cluster.
 lab:

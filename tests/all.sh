@@ -7,10 +7,10 @@ cd "$(dirname "$0")/.."
 
 # The downloads leave the CPUs idle, so the linters run meanwhile. They only need the programs from conda-forge.
 say "tools and linters"
-tests/get-tools.sh conda
-tests/get-tools.sh &
+tests/scripts/get-tools.sh conda
+tests/scripts/get-tools.sh &
 tools=$!
-tests/lint.sh
+tests/scripts/lint.sh
 wait "$tools"
 say "tests"
 KUP_TIER=full tests/run.sh

@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
-      - run: tests/oldest-rust.sh
+      - run: tests/scripts/oldest-rust.sh
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 90
@@ -24,7 +24,7 @@ jobs:
           path: |
             ~/.cache/kup
             target
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/get-tools.sh') }}
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/scripts/get-tools.sh') }}
           restore-keys: ${{ runner.os }}-
       # The tests with sshd and sudo need root. The runner has conda.
       - run: sudo --preserve-env env "PATH=$PATH:$CONDA/bin" "HOME=$HOME" .ci/run

@@ -19,6 +19,6 @@ jobs:
       - uses: actions/setup-go@4a3601121dd01d1626a1e23e37211e3254c1c06c # v6.4.0
         with: { go-version: "1.26" }
       # The tests with sshd and the lab need root. The runner has conda.
-      - run: sudo --preserve-env env "PATH=$PATH:$CONDA/bin" "HOME=$HOME" tests/long.sh "$PART"
+      - run: sudo --preserve-env env "PATH=$PATH:$CONDA/bin" "HOME=$HOME" tests/scripts/long.sh "$PART"
         env:
           PART: ${{ matrix.part }}

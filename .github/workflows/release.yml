@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
-      - run: PATH=$PATH:$CONDA/bin tests/long.sh advisories
+      - run: PATH=$PATH:$CONDA/bin tests/scripts/long.sh advisories
   notes:
     runs-on: ubuntu-24.04
     timeout-minutes: 5

@@ -158,7 +158,7 @@ fn the_files_of_a_drain_do_not_import_each_other_in_a_circle() {
     let mut files = Files::new();
     for (file, _, line) in code("stdlib/src/") {
         let module = file["stdlib/src/".len()..].trim_end_matches(".rs").trim_end_matches("/mod");
-        if module.starts_with("applications") || module.starts_with("node/drain") {
+        if module.starts_with("workloads") || module.starts_with("node/drain") {
             files.entry(module.replace('/', "::")).or_default().push_str(&format!("{line}\n"));
         }
     }

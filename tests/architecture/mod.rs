@@ -6,6 +6,7 @@ mod circles;
 mod scripts;
 mod selection;
 mod sentences;
+mod speed;
 mod verbs;
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Checks that each script that kup sends to nodes is a file with a test. `tests/lint-scripts.sh` finds these files.
+//! Checks that each script that kup sends to nodes is a file with a test. `tests/scripts/lint-scripts.sh` finds these files.
 
 use std::collections::BTreeSet;
 use std::path::Path;

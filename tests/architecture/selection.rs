@@ -1,11 +1,11 @@
-//! Tests which tests run for a change (`tests/select.sh`), and which points of a sweep run in CI.
+//! Tests which tests run for a change (`tests/scripts/select.sh`), and which points of a sweep run in CI.
 
 use std::process::Command;
 
 use crate::support::{Kup, repository, tier};
 
 fn selected(paths: &str) -> String {
-    let script = repository().join("tests/select.sh");
+    let script = repository().join("tests/scripts/select.sh");
     let mut command = Command::new("bash");
     command.args(["-c", "printf '%s\\n' $1 | \"$0\""]).arg(script).arg(paths);
     Kup::new().output(&mut command).exits(0).stdout
@@ -22,17 +22,20 @@ fn a_page_selects_no_unit_tests() {
 #[test]
 fn source_code_selects_its_crate_and_the_tests_with_its_name() {
     let filter = selected("engine/src/scheduler/decide/hooks.rs stdlib/providers/src/eks.rs");
-    for part in
-        ["package(kup-engine)", "package(kup-providers)", r"|cli::(\w+::)?hook\w*::|", "|cli::upgrade::"]
-    {
+    for part in [
+        "package(kup-engine)",
+        "package(kup-providers)",
+        r"|simulator)::(\w+::)?hook\w*::|",
+        "|cli::upgrade::",
+    ] {
         assert!(filter.contains(part), "{part} is not in {filter}");
     }
 }
 
 #[test]
 fn a_changed_test_selects_itself() {
-    let filter = selected("tests/cli/why.rs tests/contract/mod.rs");
-    assert!(filter.contains("(architecture::|cli::why::|contract::)"), "{filter}");
+    let filter = selected("tests/cli/why.rs tests/simulator/contract/mod.rs");
+    assert!(filter.contains("(architecture::|cli::why::|simulator::contract::)"), "{filter}");
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn ask(kup: &Kup, requests: &[(&str, Value)]) -> Vec<Value> {
 }
 
 /// Calls a tool. Returns its texts, and whether it failed.
-pub(super) fn call(kup: &Kup, tool: &str, arguments: Value) -> (Vec<String>, bool) {
+pub(crate) fn call(kup: &Kup, tool: &str, arguments: Value) -> (Vec<String>, bool) {
     let answers = ask(kup, &[("tools/call", json!({"name": tool, "arguments": arguments}))]);
     let result = &answers[0]["result"];
     let texts = result["content"].as_array().unwrap_or_else(|| panic!("{answers:?}"));

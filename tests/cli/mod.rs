@@ -1,6 +1,6 @@
 //! Tests of the command line. A file has the tests of one command, and a folder those of a subject that several commands share.
 
-mod access;
+pub(crate) mod access;
 mod ansible_inventories;
 mod approve;
 mod capture;
@@ -14,28 +14,23 @@ mod fleet;
 mod fleet_apply;
 mod fmt;
 mod input;
-mod language;
 mod logs;
 mod lsp;
-mod mcp;
+pub(crate) mod mcp;
 mod new;
 mod new_templates;
 mod packages;
-mod plan;
-mod playbooks;
 mod rbac;
-mod recovery;
 mod rehearse;
 mod report;
-mod run;
-mod simulator;
+pub(crate) mod run;
 mod status;
 mod storage;
 mod test;
 mod test_scripts;
 mod upgrade;
 mod upgrade_command;
-mod watch;
+pub(crate) mod watch;
 mod why;
 
 use std::path::PathBuf;
@@ -43,7 +38,7 @@ use std::path::PathBuf;
 use crate::support::{Kup, Ran};
 
 /// Returns the changes of a run in order: `action on node`, or only `action` if the step has no node.
-fn changes(ran: &Ran) -> Vec<String> {
+pub(crate) fn changes(ran: &Ran) -> Vec<String> {
     let all = ran.json();
     let changed = all.iter().filter(|e| e["type"] == "step_done" && e["changed"] == true);
     let name = |e: &serde_json::Value| {
@@ -57,28 +52,28 @@ fn changes(ran: &Ran) -> Vec<String> {
 }
 
 /// Returns the nodes on which an action changed something, in order.
-fn nodes_of<'c>(changes: &'c [String], action: &str) -> Vec<&'c str> {
+pub(crate) fn nodes_of<'c>(changes: &'c [String], action: &str) -> Vec<&'c str> {
     changes.iter().filter_map(|one| one.strip_prefix(action)?.strip_prefix(" on ")).collect()
 }
 
 /// Returns the actions that changed something on a node, in order.
-fn actions_on<'c>(changes: &'c [String], node: &str) -> Vec<&'c str> {
+pub(crate) fn actions_on<'c>(changes: &'c [String], node: &str) -> Vec<&'c str> {
     changes.iter().filter_map(|one| one.strip_suffix(node)?.strip_suffix(" on ")).collect()
 }
 
 /// Returns the position of a change.
 #[track_caller]
-fn position(changes: &[String], wanted: &str) -> usize {
+pub(crate) fn position(changes: &[String], wanted: &str) -> usize {
     changes.iter().position(|one| one == wanted).unwrap_or_else(|| panic!("{wanted} is not in {changes:#?}"))
 }
 
 /// Returns how many steps with this action were undone.
-fn undone(ran: &Ran, action: &str) -> usize {
+pub(crate) fn undone(ran: &Ran, action: &str) -> usize {
     ran.json().iter().filter(|e| e["type"] == "undo_done" && e["action"] == action).count()
 }
 
 /// Returns the directory of the only run.
-fn run_dir(kup: &Kup) -> PathBuf {
+pub(crate) fn run_dir(kup: &Kup) -> PathBuf {
     std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().path()
 }
 
@@ -89,7 +84,7 @@ pub(crate) fn run_id(kup: &Kup) -> String {
 
 /// Adds a playbook that works on files in the directory of the test, which it calls `HERE/`. All hosts share
 /// this directory with kup.
-fn with_playbook(kup: Kup, name: &str, text: &str) -> Kup {
+pub(crate) fn with_playbook(kup: Kup, name: &str, text: &str) -> Kup {
     let here = kup.path("").display().to_string();
     kup.with(name, text.replace("HERE/", &here))
 }

@@ -1,4 +1,4 @@
-//! `kup rbac`: the rights that a playbook needs. `tests/security/rights.rs` checks that they are sufficient.
+//! `kup rbac`: the rights that a playbook needs. `tests/security/permissions.rs` checks that they are sufficient.
 
 use expect_test::expect;
 

@@ -125,7 +125,7 @@ fn forty_workers_are_upgraded() {
 /// s on the computer of `benches/README.md`. Because computers differ, the test compares 500 workers with 100
 /// workers; quadratic growth would take 25 times as long.
 #[test]
-#[ignore = "measures time, so tests/long.sh runs it"]
+#[ignore = "measures time, so tests/scripts/long.sh runs it"]
 fn five_hundred_workers_take_less_than_fifteen_times_as_long_as_a_hundred() {
     let took = |workers: u32| {
         let kup = Kup::new().with_main_job();

@@ -85,7 +85,7 @@ impl Drop for Page {
 }
 
 /// Returns the live page of the last run.
-pub(super) fn live_page(kup: &Kup) -> String {
+pub(crate) fn live_page(kup: &Kup) -> String {
     let served = Page::serve(kup);
     served.ask("GET", &format!("host: {}\r\n", served.address))
 }

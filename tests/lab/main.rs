@@ -8,7 +8,7 @@ mod layouts;
 mod lock;
 mod playbooks;
 mod prediction;
-#[path = "../contract/mod.rs"]
+#[path = "../simulator/contract/mod.rs"]
 mod questions;
 mod rollback_window;
 mod sudo;

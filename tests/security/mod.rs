@@ -2,4 +2,6 @@
 
 mod injection;
 mod masker;
-mod rights;
+mod permissions;
+mod printed_credentials;
+mod secrets;

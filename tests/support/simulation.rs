@@ -264,7 +264,7 @@ impl SimulatedRun {
         run: &'static str,
     ) -> SimulatedRun {
         let ports = cluster.ports();
-        let cni = include_bytes!("../samples/kube-flannel.yaml");
+        let cni = include_bytes!("../runbooks/samples/kube-flannel.yaml");
         let files: [(&str, &[u8]); 4] = [
             ("c.yaml", CONFIGURATION.as_bytes()),
             ("cni.yaml", cni),

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # churn.sh: drains all workers of a real control plane while its applications change, and checks the promise and the forecast.
-# It needs the programs of tests/get-tools.sh, and a built kup.
+# It needs the programs of tests/scripts/get-tools.sh, and a built kup.
 #   KUP=PATH    the kup to test, instead of the last build of tests/run.sh
 set -euo pipefail
 cd "$(dirname "$0")/../.."

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # clouds.sh [PROVIDER [ROW]]: upgrades a cluster with the real `aws`, `gcloud` or `az`. The provider is played, and it replaces the
-# nodes of a real control plane. It needs root, the programs of tests/get-tools.sh and of `tests/get-tools.sh clouds`, and a built kup.
+# nodes of a real control plane. It needs root, the programs of tests/scripts/get-tools.sh and of `tests/scripts/get-tools.sh clouds`, and a built kup.
 #   PROVIDER    eks, gke or aks; otherwise all
 #   ROW         plain, crash, budget or kill; otherwise all
 #   KUP=PATH    the kup to test, instead of the last build of tests/run.sh
@@ -33,7 +33,7 @@ if [ $# -lt 2 ]; then
 fi
 
 command=$cache/tools/${commands[$1]}
-[ -x "$command" ] || die "$command is missing; \`tests/get-tools.sh clouds\` installs it"
+[ -x "$command" ] || die "$command is missing; \`tests/scripts/get-tools.sh clouds\` installs it"
 
 # shellcheck source=tests/testbed/loopback.sh
 . "$here/loopback.sh"

@@ -5,7 +5,7 @@
 tests/lab/go.sh etcd 3.6.5 "$cache/tools/etcd-3.6.5" server
 declare -A folders=([etcd]=etcd-3.6.5 [kube-apiserver]=conda/bin [kube-controller-manager]=conda/bin [kube-scheduler]=conda/bin)
 for name in "${!folders[@]}"; do
-  [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"
+  [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/scripts/get-tools.sh installs it"
 done
 
 dir=$(mktemp -d)

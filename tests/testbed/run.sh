@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh: compares the forecast of drains with real drains on a real API server, and prints a table of both.
-# Takes about 15 minutes on two cores. It needs the programs of tests/get-tools.sh, and the first run builds kwok.
+# Takes about 15 minutes on two cores. It needs the programs of tests/scripts/get-tools.sh, and the first run builds kwok.
 #   KUP_SEEDS=20    the number of random clusters, instead of 200
 #   KUP_SEED=7      only this cluster
 set -euo pipefail

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# speed.sh: measures kup on a real control plane without machines. It needs the programs of tests/get-tools.sh, and a built kup.
+# speed.sh: measures kup on a real control plane without machines. It needs the programs of tests/scripts/get-tools.sh, and a built kup.
 #   speed.sh time kup|script [address]   how long the drains of nine nodes take; `address` gives the load balancer one
 #   speed.sh requests NODES              the requests of a plan and of a run, with 20 pods on each node
 #   KUP=PATH      the kup to measure, instead of the last build of tests/run.sh; `requests` takes several, separated by spaces

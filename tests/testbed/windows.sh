@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # windows.sh: upgrades a mock of a Windows worker, whose scripts run in the real PowerShell. It needs root, the programs of
-# tests/get-tools.sh and of `tests/get-tools.sh windows`, and a built kup.
+# tests/scripts/get-tools.sh and of `tests/scripts/get-tools.sh windows`, and a built kup.
 #   KUP=PATH    the kup to test, instead of the last build of tests/run.sh
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -14,8 +14,8 @@ die() { say "ERROR: $*"; exit 1; }
 
 pwsh=$cache/tools/pwsh/bin/pwsh
 [ -x "$kup" ] || die "$kup is missing; tests/run.sh builds it"
-[ -x "$pwsh" ] || die "$pwsh is missing; \`tests/get-tools.sh windows\` installs it"
-[ -x /usr/sbin/sshd ] || die "sshd is missing; tests/get-tools.sh installs it"
+[ -x "$pwsh" ] || die "$pwsh is missing; \`tests/scripts/get-tools.sh windows\` installs it"
+[ -x /usr/sbin/sshd ] || die "sshd is missing; tests/scripts/get-tools.sh installs it"
 
 # shellcheck source=tests/testbed/loopback.sh
 . "$here/loopback.sh"

@@ -1,7 +1,7 @@
 //! Tests the verbs for etcd with a real cluster of three local members, each of which is a separate host for
 //! kup. Covers their status, the change of the leader, defragmentation, and a snapshot that can be restored.
 //! The tests run with each minor version that has different tools: 3.4 from Debian, and 3.5 and 3.6, which
-//! `tests/get-tools.sh` builds if Go is installed.
+//! `tests/scripts/get-tools.sh` builds if Go is installed.
 
 use std::fs;
 use std::net::TcpListener;
@@ -26,7 +26,7 @@ use crate::support::tool;
 /// The directory in which verbs store files on a host. Each test replaces it by its own directory.
 const KUP: &str = "/var/lib/kup";
 
-/// The versions that `tests/get-tools.sh` builds. The etcdctl of 3.5 can restore snapshots, the one of 3.6 cannot.
+/// The versions that `tests/scripts/get-tools.sh` builds. The etcdctl of 3.5 can restore snapshots, the one of 3.6 cannot.
 const BUILT: [&str; 2] = ["etcd-3.5.11", "etcd-3.6.5"];
 
 /// The programs of one release.

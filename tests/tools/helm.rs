@@ -1,4 +1,4 @@
-//! Tests `helm upgrade` with the real helm, which `tests/get-tools.sh` installs. It uses a local chart repository,
+//! Tests `helm upgrade` with the real helm, which `tests/scripts/get-tools.sh` installs. It uses a local chart repository,
 //! and the simulated API server over HTTP. The chart versions start with a `v`, as those of cert-manager do.
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! Tests that `tests/lint-scripts.sh` refuses mistakes in new shell and Python files, with the real linters.
+//! Tests that `tests/scripts/lint-scripts.sh` refuses mistakes in new shell and Python files, with the real linters.
 
 use std::fs;
 use std::process::Command;
@@ -16,7 +16,10 @@ fn refusal(path: &str, text: &str) -> Option<String> {
     fs::create_dir_all(file.parent().unwrap()).unwrap();
     fs::write(file, text).unwrap();
     assert!(Command::new("git").args(["init", "--quiet"]).current_dir(&folder).status().unwrap().success());
-    let ran = Command::new(repository().join("tests/lint-scripts.sh")).current_dir(&folder).output().unwrap();
+    let ran = Command::new(repository().join("tests/scripts/lint-scripts.sh"))
+        .current_dir(&folder)
+        .output()
+        .unwrap();
     let output = String::from_utf8_lossy(&[ran.stdout, ran.stderr].concat()).into_owned();
     (!ran.status.success()).then_some(output)
 }

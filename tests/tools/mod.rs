@@ -1,5 +1,5 @@
 //! Tests with real external programs that kup calls or generates files for. They check the accepted input and
-//! the output of these programs. `tests/get-tools.sh` installs them. If one is missing, its test is skipped, or fails
+//! the output of these programs. `tests/scripts/get-tools.sh` installs them. If one is missing, its test is skipped, or fails
 //! in the full check.
 
 mod alertmanager;

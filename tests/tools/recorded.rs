@@ -136,7 +136,7 @@ fn the_script_makes_the_same_recording_and_tables_from_the_real_programs() {
     if !tool::has(&["python3"]) {
         return;
     }
-    // The version that `tests/get-tools.sh` installs.
+    // The version that `tests/scripts/get-tools.sh` installs.
     let own = "recorded/v1.34.3.toml";
     let mut copy = Kup::new()
         .with(VERSIONS, read(VERSIONS).replace("version = \"v1.34.3\"", "version = \"v1.34.2\""))

@@ -1,5 +1,5 @@
 //! Checks the tree-sitter grammar against the language. Generates the parser, and tests it with its own
-//! corpus and with every valid kup file. `tests/get-tools.sh` installs the required program.
+//! corpus and with every valid kup file. `tests/scripts/get-tools.sh` installs the required program.
 
 use std::fs;
 use std::path::{Path, PathBuf};

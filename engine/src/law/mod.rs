@@ -7,7 +7,7 @@
 //! 1. Write its K08 page in `dsl/pages/`, and add it to `Law::ALL` in `dsl/src/law.rs`.
 //! 2. Make `reads` in `applies.rs` true for every step that can break it. Otherwise `kup check` can miss it.
 //! 3. Call its rule from `violations`. Ask `judge.is_new` before `judge.report`, or `allow` has no effect.
-//! 4. Add an unsafe and a safe playbook to `tests/laws/`.
+//! 4. Add an unsafe and a safe playbook to `tests/plan/laws/`.
 
 mod applies;
 mod conditions;

@@ -3,7 +3,7 @@
 //!
 //! Add another spelling to `usual_form`, and a new command to `on_node`. After changing a host directly, call
 //! `World::nodes_changed`, so that the observers notice. Add a safe and an unsafe use to
-//! `tests/cli/plan/judge.rs`.
+//! `tests/plan/rehearsal.rs`.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 //! changes the world, also undo this change in `repairs.rs`.
 //!
 //! Test its symptom in `tests.rs`, add it to `REACHED` in `operations/src/rehearsal/tests/every_fault.rs`,
-//! and add its cause to `tests/cli/recovery/causes/faults.txt`. A new fault occurs only with `--fault`, so
+//! and add its cause to `tests/recovery/causes/faults.txt`. A new fault occurs only with `--fault`, so
 //! that each seed keeps its faults.
 
 pub(crate) mod missed;

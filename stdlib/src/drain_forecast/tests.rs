@@ -680,7 +680,7 @@ fn time_of_a_forecast(size: usize) -> f64 {
 }
 
 #[test]
-#[ignore = "measures time, so tests/long.sh runs it"]
+#[ignore = "measures time, so tests/scripts/long.sh runs it"]
 fn a_forecast_for_150_000_pods_takes_linear_time() {
     // A fixed limit in seconds would fail on a slow or busy machine. With quadratic growth, ten times the pods
     // would take a hundred times as long.

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use super::cluster_name::real_cluster;
-use crate::cli::simulator::drill::id;
+use crate::simulator::drill::id;
 use crate::support::Kup;
 
 const TOUCH: &str = r#"playbook "Touch"

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use super::kubeconfig::{NOWHERE, api};
-use crate::cli::simulator::simulation::journal;
 use crate::cli::{run_dir, run_id, with_playbook};
+use crate::simulator::simulation::journal;
 use crate::support::Kup;
 use crate::support::sshd::{CLOSED_PORT, Hosts, OPTIONS};
 use crate::support::web::Web;
@@ -182,7 +182,7 @@ fn the_environment_replaces_its_kubeconfig_only_by_one_for_the_same_cluster() {
     let config = |api: &Web| NOWHERE.replace("127.0.0.1:1", &api.host());
     let kup = with_local_step().with("first", config(&blue)).with("second", config(&blue));
     let kup = kup.with("red", config(&red)).env("KUBECONFIG", "first");
-    let run = crate::cli::simulator::drill::id(&kup.run("run x.kup --yes").exits(3));
+    let run = crate::simulator::drill::id(&kup.run("run x.kup --yes").exits(3));
     let kup = kup.env("KUBECONFIG", "red");
     kup.run("rollback --yes").exits(2).says("$KUBECONFIG now selects a different cluster").says(&run);
     kup.run(&format!("resume {run} --yes")).exits(3);

@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::{Arc, Mutex};
 
 use super::kubeconfig::changing_api;
-use crate::cli::simulator::drill::id;
+use crate::simulator::drill::id;
 use crate::support::web::Web;
 use crate::support::{Kup, repository};
 

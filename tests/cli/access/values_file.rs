@@ -1,7 +1,7 @@
 //! A values file describes its cluster for every command.
 
 use super::run_selection::{Api, CHANGES, journal, kubeconfig, start};
-use crate::cli::simulator::drill::id;
+use crate::simulator::drill::id;
 use crate::support::{Kup, binary};
 
 const PLAYBOOK: &str = r#"playbook "Wait"

@@ -1,12 +1,11 @@
 //! A run at work: what it shows and sends, and how people control it.
 
-mod ahead;
 mod approval_codes;
-mod joined_nodes;
+mod download_ahead;
 mod live_view;
 mod maintenance_window;
 mod notify;
-pub(super) mod operator_commands;
+pub(crate) mod operator_commands;
 mod resumed_waits;
 pub(super) mod run_key;
 mod run_screen;

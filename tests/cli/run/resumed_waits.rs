@@ -1,7 +1,7 @@
 //! The plain output of `kup resume` says at once what the run waits for.
 
 use crate::cli::run_dir;
-use crate::cli::simulator::simulation::{journal, killed_after};
+use crate::simulator::simulation::{journal, killed_after};
 use crate::support::Kup;
 
 const TOUCH: &str = "run command \"touch /tmp/mark\"";

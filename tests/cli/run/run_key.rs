@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use runtime::journal::{RunSecrets, Store};
 
 use super::operator_commands::TOUCH;
-use crate::cli::simulator::simulation::{fails_during_checks, journal, killed_after};
 use crate::cli::{run_dir, run_id};
+use crate::simulator::simulation::{fails_during_checks, journal, killed_after};
 use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::{Kup, Ran, repository, tool};
 
@@ -234,7 +234,7 @@ fn a_process_that_stays_continues_when_a_person_answers() {
 
 #[test]
 fn a_process_that_stays_takes_new_settings() {
-    let kup = Kup::new().with("app.kup", crate::cli::recovery::resume_settings::DRAINS);
+    let kup = Kup::new().with("app.kup", crate::recovery::resume_settings::DRAINS);
     let child = kup.begin("run app.kup --yes --sim 1+2@v1.36.8 --fault F28@w2 --key dev-1 --stay");
     wait_for_pause(&kup, 1);
     kup.run("resume dev-1 --set emptydir=delete --set unmanaged=delete --yes").exits(0);

@@ -7,8 +7,8 @@ use runtime::journal::RunSecrets;
 
 use super::run_key::{management_cluster, terminate, wait_for};
 use crate::cli::access::kubeconfig::{NOWHERE, api};
-use crate::cli::simulator::simulation::journal;
 use crate::cli::{run_dir, run_id, with_playbook};
+use crate::simulator::simulation::journal;
 use crate::support::Kup;
 use crate::support::web::Web;
 

@@ -545,7 +545,7 @@ impl World {
 #[test]
 fn random_runs_keep_every_promise() {
     let mut ends: HashMap<String, usize> = HashMap::new();
-    // tests/long.sh tries more seeds.
+    // tests/scripts/long.sh tries more seeds.
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
     let usual = if testing::tier::is_quick() { 400 } else { 2_000 };
     let seeds = match number("KUP_SEED") {

@@ -44,7 +44,7 @@ static REACHED: [(Job, &str, &str); 14] = [
 ];
 
 const FLANNEL: &str =
-    concat!("addons=", env!("CARGO_MANIFEST_DIR"), "/../tests/cli/recovery/causes/flannel.yaml");
+    concat!("addons=", env!("CARGO_MANIFEST_DIR"), "/../tests/recovery/causes/flannel.yaml");
 
 const GPUS: &str = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"gpu\"\ncount = 2\ngpu = 4\n[[pool]]\nname = \"w\"\ncount = 2\n";
 

@@ -1,0 +1,19 @@
+//! Playbooks and extensions that users write.
+
+mod before_after;
+mod disks_and_swap;
+mod doubtful_results;
+mod effects;
+mod extensions;
+mod first_attempts;
+mod hooks;
+mod http_requests;
+mod main_playbook;
+mod modules;
+mod policies;
+mod random_extensions;
+mod renamed;
+mod runbooks;
+mod samples;
+mod scripts;
+mod step_results;
