@@ -1,16 +1,16 @@
 //! The documentation as static HTML pages. No page loads anything from elsewhere. The start page has a search over all
 //! sections, which works without a server.
 
-use dsl::aliases;
 use std::collections::BTreeSet;
 
+use dsl::aliases;
 use dsl::explanation::explanations;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 
 use super::links::target;
-use super::pages::anchor;
+use super::pages::{self, ManualPage, PageGroup, anchor};
 use super::paint::painted;
-use super::{FullReference, Module, Param, PlaybookDoc, VerbDoc, code_block, pages};
+use super::{FullReference, Module, Param, PlaybookDoc, VerbDoc, code_block};
 use crate::html::{ENTITIES, escaped};
 
 const SEARCH: &str = include_str!("search.js");
@@ -55,12 +55,12 @@ pub(crate) fn files(reference: &FullReference) -> Vec<(String, String)> {
 }
 
 /// Returns a page that sends the browser to another one.
-fn redirect(to: &pages::ManualPage) -> String {
+fn redirect(to: &ManualPage) -> String {
     format!(include_str!("redirect.html"), file = address(to), title = escaped(to.title()))
 }
 
 /// Returns the link to a page or a section.
-fn address(page: &pages::ManualPage) -> String {
+fn address(page: &ManualPage) -> String {
     let file = file_of(page.name);
     if page.is_section() { format!("{file}#{}", anchor(page.title())) } else { file }
 }
@@ -70,8 +70,8 @@ type Contents = Vec<(&'static str, Vec<(String, &'static str, &'static str)>)>;
 
 /// Returns the pages that the menu and the start page list.
 fn contents() -> Contents {
-    let entry = |(page, about): (&pages::ManualPage, _)| (file_of(page.name), page.title(), about);
-    let of_group = |group: pages::PageGroup| (group.title, group.pages.into_iter().map(entry).collect());
+    let entry = |(page, about): (&ManualPage, _)| (file_of(page.name), page.title(), about);
+    let of_group = |group: PageGroup| (group.title, group.pages.into_iter().map(entry).collect());
     let lists = LISTS.map(|(file, title, about)| (file.to_string(), title, about));
     pages::groups().into_iter().map(of_group).chain([("Playbook reference", lists.into())]).collect()
 }

@@ -12,7 +12,7 @@ use engine::event::{Event, HookEnd};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
 use engine::scheduler::{Scheduler, StepState};
-use engine::soak;
+use engine::soak::SoakPhase;
 use engine::stop::StopCause;
 use indexmap::IndexSet;
 use operations::one_line;
@@ -159,7 +159,7 @@ impl Results {
             Event::NodeTested(tested) if tested.differences.is_empty() => None,
             Event::CanarySoak(report)
                 if report.message.is_empty()
-                    || matches!(report.phase, soak::SoakPhase::Waiting | soak::SoakPhase::Failed) =>
+                    || matches!(report.phase, SoakPhase::Waiting | SoakPhase::Failed) =>
             {
                 None
             }

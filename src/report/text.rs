@@ -8,7 +8,7 @@ use engine::exceptions::Exceptions;
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Accepted, Failure, WaitReason};
 use engine::scheduler::{Mode, StepState};
-use engine::soak;
+use engine::soak::SoakPhase;
 use operations::plan::names::stage;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, change};
@@ -270,9 +270,7 @@ impl Text {
                 lines.join("\n")
             }
             // The pause that follows a failure has its text.
-            Event::CanarySoak(report)
-                if report.message.is_empty() || report.phase == soak::SoakPhase::Failed =>
-            {
+            Event::CanarySoak(report) if report.message.is_empty() || report.phase == SoakPhase::Failed => {
                 String::new()
             }
             Event::CanarySoak(report) => {

@@ -6,7 +6,7 @@ use engine::scheduler::Input;
 use operations::plan::planning::{PlanRequest, plan};
 use runtime::journal::Store;
 use sim::world::lock;
-use stdlib::hosts;
+use stdlib::hosts::{self, HostEntry};
 
 use crate::cli::{actions_on, changes, nodes_of, position};
 use crate::support::simulation::{Job, Point, SimulatedRun, ann, shipped};
@@ -92,7 +92,7 @@ fn a_hosts_file_that_lacks_a_server_or_has_a_foreign_one_is_refused() {
         let program = shipped("binaries", "");
         let given =
             [("target".to_string(), engine::params::GivenValue::set("v1.34.2"))].into_iter().collect();
-        let blockers = async |hosts: Option<&[hosts::HostEntry]>| {
+        let blockers = async |hosts: Option<&[HostEntry]>| {
             let program = &program;
             let playbook_dir = "/job".into();
             let given = &given;

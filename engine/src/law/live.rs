@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use dsl::program;
+use dsl::program::VerbKind;
 use dsl::value::Version;
 
 use super::Law;
@@ -89,7 +89,7 @@ impl Guard {
             servers: servers.map(|node| node.name.clone()).collect(),
             leaving,
             stops_and_starts: plan.ids().filter(stops_or_starts).collect(),
-            restores: plan.steps.iter().any(|step| step.kind == program::VerbKind::Restore),
+            restores: plan.steps.iter().any(|step| step.kind == VerbKind::Restore),
         }
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::{self, Effect};
+use dsl::program::{Effect, VerbKind};
 
 use super::departures::{room, servers};
 use super::expected_rollback::{in_rollback_order, undoable};
@@ -334,7 +334,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
         // Follow the steps of its `undo` block.
         let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
-        let restores = block.iter().any(|undo| undo.kind == program::VerbKind::Restore);
+        let restores = block.iter().any(|undo| undo.kind == VerbKind::Restore);
         for (undo, claims) in block.iter().zip(step.undo_claims()) {
             for ended in claims.ends.iter().filter_map(outage) {
                 out.remove(&ended);
@@ -342,7 +342,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
             // A restore needs all members stopped. A command of the user can also stop them.
             if !restores {
                 judge_outage(judge, id, undo, &out);
-            } else if undo.kind == program::VerbKind::Restore && !block.iter().any(is_command) {
+            } else if undo.kind == VerbKind::Restore && !block.iter().any(is_command) {
                 judge_restore(judge, id, undo, &out);
             }
             for begun in claims.ensures.iter().filter_map(outage) {

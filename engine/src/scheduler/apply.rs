@@ -81,7 +81,7 @@ use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::problem::{Failure, WaitReason};
 use crate::retry::Tries;
-use crate::soak;
+use crate::soak::SoakPhase;
 
 impl RunState {
     /// Applies one event. Returns the vertices that can start because of it.
@@ -241,7 +241,7 @@ impl RunState {
             Event::NodePostponed { node } => drop(self.postponed.insert(node.clone())),
             Event::UndoRetried { step, .. } => self.step_mut(*step).again = false,
             // The time in which pods were moved does not count.
-            Event::CanarySoak(report) if report.phase == soak::SoakPhase::Started => {
+            Event::CanarySoak(report) if report.phase == SoakPhase::Started => {
                 self.scope_mut(report.scope).canaries_done = now
             }
             Event::StepSlow { .. }

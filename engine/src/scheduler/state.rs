@@ -14,7 +14,7 @@ use crate::check::UnfinishedChange;
 use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::law::OutOfService;
-use crate::node_test;
+use crate::node_test::NodeTestNotes;
 use crate::plan::rollback::Replays;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
 use crate::problem::{Accepted, Failure, WaitReason};
@@ -61,7 +61,7 @@ pub struct RunState {
     /// How healthy the workloads were before the drains.
     pub workloads: WorkloadNotes,
     /// The facts of the nodes before their first change.
-    pub node_tests: node_test::NodeTestNotes,
+    pub node_tests: NodeTestNotes,
     /// The soaks after the canaries.
     pub soaks: crate::soak::SoakNotes,
     /// The gates whose approval was given.

@@ -5,7 +5,8 @@ use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::{Gate, StepId};
-use engine::problem::{Remedy, Values, root_cause};
+use engine::problem::root_cause::RootCauseKind;
+use engine::problem::{Remedy, Values};
 use engine::scheduler::{Mode, StepState};
 use stdlib::finding::NODE_TEST;
 use stdlib::name_to_accept;
@@ -216,7 +217,7 @@ fn kept_cordoned(saved: &RunRecord) -> Vec<&str> {
 /// Returns the command that continues a run as it is.
 fn resume(saved: &RunRecord) -> Proposal {
     let all = root_causes::of_run(saved);
-    let named = all.iter().filter(|root_cause| root_cause.kind != root_cause::RootCauseKind::Cluster);
+    let named = all.iter().filter(|root_cause| root_cause.kind != RootCauseKind::Cluster);
     let broken: Vec<String> = named.map(|root_cause| root_cause.name.clone()).collect();
 
     let purpose = if saved.state().goes_back() {

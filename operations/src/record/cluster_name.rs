@@ -5,7 +5,7 @@ use std::fmt;
 use engine::inventory::Inventory;
 use runtime::address::Address;
 use runtime::journal::JournalHeader;
-use runtime::real;
+use runtime::real::{self, ClusterClient};
 use serde::{Deserialize, Serialize};
 
 use crate::one_line;
@@ -25,7 +25,7 @@ pub struct ClusterName {
 
 impl ClusterName {
     /// Returns the name of a real cluster. A pod has no context, so there the address is the name.
-    pub(crate) fn of(cluster: &real::ClusterClient) -> ClusterName {
+    pub(crate) fn of(cluster: &ClusterClient) -> ClusterName {
         let server = Address(&cluster.server).without_login();
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
     }

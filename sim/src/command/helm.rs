@@ -11,7 +11,7 @@ use crate::api::server_side_apply;
 use crate::cli::{ToolArgs, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::workload::template_hash;
 use crate::object;
-use crate::shape::HelmRelease as InitialRelease;
+use crate::shape::HelmRelease;
 use crate::world::helm::{ReleaseKey, Revision};
 use crate::world::{Shared, World, lock};
 
@@ -24,7 +24,7 @@ const NOT_FOUND: &str = "release: not found";
 const RENDER_TIME: Duration = Duration::from_secs(2);
 
 /// Installs a release that the shape defines.
-pub(crate) fn install(world: &mut World, release: &InitialRelease) {
+pub(crate) fn install(world: &mut World, release: &HelmRelease) {
     let (chart, version) = release.chart.rsplit_once('-').unwrap_or((&release.chart, "0.0.0"));
     let revision = Revision {
         status: "deployed",

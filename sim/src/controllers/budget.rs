@@ -9,7 +9,7 @@ use super::workload::{is_observed, resource_of};
 use super::{NewPod, Round};
 use crate::object::label_selector::{required_labels, selects};
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, ObjectChange, ObjectKey, Store};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey, ObjectStore};
 use crate::world::World;
 
 /// The pods that each budget selects, by namespace. They are counted incrementally, because a budget can select thousands
@@ -84,7 +84,7 @@ impl BudgetIndex {
 
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
-    pub(super) fn budget_changed(&mut self, store: &Store, change: &ObjectChange) {
+    pub(super) fn budget_changed(&mut self, store: &ObjectStore, change: &ObjectChange) {
         let (namespace, name) = object::key(change.object());
         let exists = change.kind != ChangeKind::Deleted;
         let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };

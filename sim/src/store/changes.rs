@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::Store;
+use super::ObjectStore;
 use super::pod_index::PodIndex;
 use super::version::ObjectVersion;
 use crate::clock::Clock;
@@ -114,7 +114,7 @@ impl ObjectSummary {
 }
 
 /// The functions that read the log.
-impl Store {
+impl ObjectStore {
     /// Returns the newest version.
     pub fn revision(&self) -> u64 {
         self.changes.revision
@@ -315,10 +315,10 @@ mod tests {
     #[test]
     fn the_log_keeps_what_is_not_read() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
-            let add = |store: &mut Store, name: &str| store.insert("configmaps", pod(name, ""));
+            let add = |store: &mut ObjectStore, name: &str| store.insert("configmaps", pod(name, ""));
             (0..=LOG).for_each(|number| drop(add(&mut store, &number.to_string())));
             tokio::time::sleep(Duration::from_millis(1)).await;
             add(&mut store, "new");
@@ -339,7 +339,7 @@ mod tests {
     #[should_panic]
     fn a_part_of_the_simulation_cannot_miss_a_change_silently() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             store.insert("pods", pod("a", "w1"));
             store.begin_log();
@@ -350,7 +350,7 @@ mod tests {
     #[test]
     fn the_log_keeps_few_old_changes() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
             for number in 0..=SHORT_LOG {
@@ -370,12 +370,12 @@ mod tests {
     #[test]
     fn a_pod_of_a_large_cluster_is_changed_without_a_copy() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             (0..MANY_PODS).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
             store.mark_read();
             store.begin_log();
             let created = Arc::as_ptr(&store.insert("pods", pod("new", "w1")).unwrap());
-            let change = |store: &mut Store, change: fn(&mut Value) -> bool| {
+            let change = |store: &mut ObjectStore, change: fn(&mut Value) -> bool| {
                 Arc::as_ptr(&store.update_in_place("pods", "shop", "new", change).unwrap())
             };
             let start = |pod: &mut Value| {
@@ -416,7 +416,7 @@ mod tests {
     fn a_watch_knows_the_object_before_each_change() {
         crate::runtime().block_on(async {
             for others in [0, MANY_PODS] {
-                let mut store = Store::new(Clock::start(), 1);
+                let mut store = ObjectStore::new(Clock::start(), 1);
                 (0..others).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
                 store.mark_read();
                 store.begin_log();

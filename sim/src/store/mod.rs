@@ -35,7 +35,7 @@ pub(crate) type ObjectKey = (String, String);
 
 /// All objects of the API.
 #[derive(Default)]
-pub struct Store {
+pub struct ObjectStore {
     objects: Objects,
     changes: Changes,
     random: Random,
@@ -53,10 +53,14 @@ type Objects = BTreeMap<String, BTreeMap<String, Named>>;
 /// A stored object with its namespace and its name.
 pub(crate) type StoredObject<'s> = (&'s str, &'s str, &'s ObjectVersion);
 
-impl Store {
+impl ObjectStore {
     /// Creates an empty store.
-    pub fn new(clock: Clock, seed: u64) -> Store {
-        Store { changes: Changes::new(clock), random: Random::new(seed ^ 0x75_6964), ..Store::default() }
+    pub fn new(clock: Clock, seed: u64) -> ObjectStore {
+        ObjectStore {
+            changes: Changes::new(clock),
+            random: Random::new(seed ^ 0x75_6964),
+            ..ObjectStore::default()
+        }
     }
 
     /// Returns an object. For cluster-wide objects the namespace is empty.
@@ -258,7 +262,7 @@ impl Store {
         });
     }
 
-    /// Changes an object like [`Store::update`], but needs no copy of a pod in a large cluster. `change` must only change the status
+    /// Changes an object like [`ObjectStore::update`], but needs no copy of a pod in a large cluster. `change` must only change the status
     /// and the marks of a deleted object. It returns whether it has changed anything.
     pub(crate) fn update_in_place(
         &mut self,
@@ -295,7 +299,7 @@ impl Store {
         self.remove_after(resource, namespace, name, |_| ())
     }
 
-    /// Removes an object after a last change, which can change the same as [`Store::update_in_place`]. Both have the same version.
+    /// Removes an object after a last change, which can change the same as [`ObjectStore::update_in_place`]. Both have the same version.
     pub(crate) fn remove_after(
         &mut self,
         resource: &str,
@@ -441,7 +445,7 @@ mod tests {
     #[test]
     fn changes_have_versions_and_pods_are_found_by_node() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             assert!(store.insert("pods", pod("a", "w1")).is_some());
             assert!(store.insert("pods", pod("a", "w1")).is_none(), "the name is taken");
@@ -458,7 +462,7 @@ mod tests {
     #[test]
     fn one_tree_can_become_several_objects() {
         crate::runtime().block_on(async {
-            let [mut texts, mut trees] = [(); 2].map(|()| Store::new(Clock::start(), 1));
+            let [mut texts, mut trees] = [(); 2].map(|()| ObjectStore::new(Clock::start(), 1));
             let mut tree = pod("", "w1");
             for (name, is_free) in [("a", true), ("b", true), ("a", false)] {
                 tree["metadata"]["name"] = json!(name);
@@ -466,7 +470,7 @@ mod tests {
                 trees.insert("pods", pod(name, "w1"));
             }
             assert!(texts.versions_on("w1").all(|(.., version)| version.is_at_rest()));
-            let all = |store: &Store| store.pods_on("w1").cloned().collect::<Vec<_>>();
+            let all = |store: &ObjectStore| store.pods_on("w1").cloned().collect::<Vec<_>>();
             assert_eq!((all(&texts), texts.revision()), (all(&trees), trees.revision()));
         });
     }
@@ -474,13 +478,13 @@ mod tests {
     #[test]
     fn pods_are_found_by_their_labels() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for (name, tier) in [("c", "node"), ("b", "control-plane"), ("a", "control-plane")] {
                 let mut pod = pod(name, "cp1");
                 pod["metadata"]["labels"] = json!({"tier": tier, "app": name});
                 store.insert("pods", pod);
             }
-            let found = |store: &Store| {
+            let found = |store: &ObjectStore| {
                 let pods = store.versions_with("tier=control-plane");
                 pods.map(|(_, name, _)| name.to_string()).collect::<Vec<_>>()
             };
@@ -495,7 +499,7 @@ mod tests {
     #[test]
     fn objects_are_listed_in_order_from_every_place() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for (namespace, name) in [("b", "1"), ("a", "2"), ("c", "1"), ("a", "10"), ("b", "3")] {
                 store.insert("pods", json!({"metadata": {"name": name, "namespace": namespace}}));
             }
@@ -520,7 +524,7 @@ mod tests {
     #[test]
     fn what_was_stored_once_is_stored_again_under_new_versions() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.insert("pods", pod("a", "w1"));
             store.insert("pods", pod("b", "w1"));
             let snapshot = store.snapshot();
@@ -539,7 +543,7 @@ mod tests {
     #[test]
     fn a_snapshot_of_many_objects_has_all_their_fields() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for number in 0..=MANY_PODS {
                 store.insert("pods", pod(&number.to_string(), "w1"));
             }
@@ -557,7 +561,7 @@ mod tests {
     #[test]
     fn in_a_large_cluster_pods_rest_after_they_have_settled() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
             let pods: Vec<Arc<Value>> = (0..=MANY_PODS)
@@ -567,7 +571,7 @@ mod tests {
                     store.insert("pods", pod).unwrap()
                 })
                 .collect();
-            let rests = |store: &Store, number: usize| {
+            let rests = |store: &ObjectStore, number: usize| {
                 store.version("pods", "shop", &number.to_string()).unwrap().is_at_rest()
             };
             assert!(!rests(&store, 0) && rests(&store, MANY_PODS));
@@ -599,11 +603,11 @@ mod tests {
     #[test]
     fn a_status_that_is_already_there_creates_no_version() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let set =
                 json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"replicas": 2}, "status": {}});
             store.insert("replicasets", set);
-            let count = |store: &mut Store| {
+            let count = |store: &mut ObjectStore| {
                 let set = store.get("replicasets", "shop", "web").unwrap().clone();
                 let ready = |status: &mut Value| status["ready"] = set["spec"]["replicas"].clone();
                 store.update_status("replicasets", &set, ready);
@@ -624,7 +628,7 @@ mod tests {
     #[test]
     fn a_spec_that_changes_has_a_new_generation() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store
                 .insert("deployments", json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {}}));
             store.update("deployments", "shop", "web", |d| d["status"] = json!({"replicas": 1}));

@@ -48,7 +48,7 @@ use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::store::{Store, StoreSnapshot};
+use crate::store::{ObjectStore, StoreSnapshot};
 
 /// The state of the whole simulation.
 #[derive(Default)]
@@ -56,7 +56,7 @@ pub struct World {
     /// The shape from which the cluster was created.
     pub shape: Shape,
     /// The objects in the API.
-    pub store: Store,
+    pub store: ObjectStore,
     /// The nodes by name, control planes first.
     pub nodes: Nodes,
     /// The static pods by node and component (`etcd`, `kube-apiserver`, ...).
@@ -147,7 +147,7 @@ impl World {
     /// Creates the state without nodes.
     pub fn new(shape: Shape, seed: u64, faults: Vec<Fault>) -> World {
         let clock = Clock::start();
-        let store = Store::new(clock, seed);
+        let store = ObjectStore::new(clock, seed);
         let random = Random::new(seed);
         World { shape, store, faults, random, clock, ..World::default() }
     }

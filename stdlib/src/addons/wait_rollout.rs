@@ -17,13 +17,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
+use crate::api::{self, ResourceKind};
 use crate::document::documents;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready;
 use crate::health::rollout;
 use crate::health::unready_pod::find_unready;
 use crate::verb::{Problem, Result, needs, pending};
-use crate::{api, args, handle};
+use crate::{args, handle};
 
 /// How often the workloads are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -177,7 +178,7 @@ async fn read_rollout(
     })
 }
 
-async fn read<K: api::ResourceKind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>> {
+async fn read<K: ResourceKind>(kube: &kube::Client, name: &ObjectName) -> Result<Option<K>> {
     api::find_in(&format!("read {}", name.title()), kube, &name.namespace, &name.name).await
 }
 

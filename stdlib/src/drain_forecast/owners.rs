@@ -10,7 +10,7 @@ use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 
 use super::{DrainVerdict, read, turns};
-use crate::api;
+use crate::api::{self, ListSource};
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{daemon_sets, pods_on};
 
@@ -42,7 +42,7 @@ pub async fn moved_namespaces(
     known: &BTreeSet<String>,
 ) -> Result<Vec<MovedNamespace>, Failure> {
     let kube = api::client(ports)?;
-    let pods = pods_on(&kube, node, api::ListSource::Etcd);
+    let pods = pods_on(&kube, node, ListSource::Etcd);
     let (pods, daemon_sets) = futures::try_join!(pods, daemon_sets(&kube))?;
 
     // If the drain refuses a pod, it fails before it moves any.

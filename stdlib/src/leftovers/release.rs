@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Leftover, describe, in_api, on_host};
-use crate::api;
+use crate::api::{self, ListSource};
 use crate::args::{self, HealthScope, TryNodeArgs, VerbArgs, WaitHealthyArgs};
 use crate::etcd::static_pods;
 use crate::health::unready_pod;
@@ -241,7 +241,7 @@ async fn health(cx: &Context, history: &mut History) -> Problem {
 async fn stuck_pod(cx: &Context) -> Result<Problem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let name = args::node_of(cx)?;
-    let pods = api::pods_of(kube, name, api::ListSource::Etcd).await?;
+    let pods = api::pods_of(kube, name, ListSource::Etcd).await?;
     let Some(pod) = excluded_nodes::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
 
     let reason = WaitReason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));

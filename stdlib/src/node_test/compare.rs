@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use engine::node_test::NodeFacts;
-use engine::plan::effects::{self, Certainty};
+use engine::plan::effects::{Certainty, HostChange};
 
 use super::facts::{
     self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DISK, FAILED, FLAKY, HANDLER,
@@ -156,7 +156,7 @@ pub(super) fn note_reboot(before: &mut NodeFacts, now: &NodeFacts) {
 
 /// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
 fn is_retired(mount: &FactChange, before: &NodeFacts, now: &NodeFacts, asked: &Asked) -> bool {
-    let is_named = asked.has(effects::HostChange::Unmount, &mount.name.replace("\\040", " "));
+    let is_named = asked.has(HostChange::Unmount, &mount.name.replace("\\040", " "));
     let is_enabled = matches!(facts::get(now, AT_BOOT, mount.name), Some("enabled" | DISK));
     match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
         _ if mount.now.is_none() && is_enabled => false,
@@ -244,7 +244,7 @@ impl Comparison {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let text = format!("the MTU of {} changed from {before} to {now}", change.name);
         // To an unknown binary, a number can mean anything.
-        let is_asked = asked.effects.does_to(effects::HostChange::Mtu, Some(now)) == Certainty::Yes;
+        let is_asked = asked.effects.does_to(HostChange::Mtu, Some(now)) == Certainty::Yes;
         let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || is_asked;
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
@@ -271,7 +271,7 @@ impl Comparison {
         } else {
             let is_asked = asked.kubelet
                 || (name.starts_with("hugepages")
-                    && asked.effects.does_to(effects::HostChange::HugePages, None) != Certainty::No);
+                    && asked.effects.does_to(HostChange::HugePages, None) != Certainty::No);
             self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
         }
     }
@@ -295,7 +295,7 @@ impl Comparison {
             return;
         }
         let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
-        let is_asked = change.group == HANDLER && asked.has(effects::HostChange::Runtime, name);
+        let is_asked = change.group == HANDLER && asked.has(HostChange::Runtime, name);
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
@@ -320,7 +320,7 @@ impl Comparison {
             "default" => "the default route is missing".to_string(),
             _ => format!("the route to {destination} is missing"),
         };
-        let is_asked = asked.has(effects::HostChange::RemoveRoute, destination);
+        let is_asked = asked.has(HostChange::RemoveRoute, destination);
         self.lose_unless(
             is_asked || change.before != Some("static"),
             change,
@@ -398,8 +398,7 @@ impl Comparison {
             "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => asked.static_pods,
             _ => asked.static_pods || asked.fewer_programs,
         };
-        let is_asked =
-            (has_new_settings && change.group == PORT) || asked.has(effects::HostChange::ClosePort, port);
+        let is_asked = (has_new_settings && change.group == PORT) || asked.has(HostChange::ClosePort, port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
@@ -413,8 +412,8 @@ impl Comparison {
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
                 let is_asked = asked.fewer_packages
-                    || asked.has(effects::HostChange::Stop, name)
-                    || asked.has(effects::HostChange::Disable, name);
+                    || asked.has(HostChange::Stop, name)
+                    || asked.has(HostChange::Disable, name);
                 let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }

@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt};
 use indexmap::{IndexMap, IndexSet};
 use runtime::action::Context;
 
-use crate::api;
+use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::checks::{Findings, MOST_NAMED, nameless};
 use crate::drain_forecast::{self, AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
@@ -34,7 +34,7 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     let nodes = drained(cx);
     let permissions = Permissions::of(cx)?;
     let reads: Vec<_> =
-        nodes.iter().map(|node| drain::sort_pods(&kube, &node.name, api::ListSource::Cache)).collect();
+        nodes.iter().map(|node| drain::sort_pods(&kube, &node.name, ListSource::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
     let mut losses = Losses::default();

@@ -4,12 +4,12 @@ use engine::problem::Finding;
 use kube::Api;
 use kube::api::ListParams;
 
-use crate::api;
+use crate::api::{self, ResourceKind};
 use crate::checks::nameless;
 use crate::verb::Result;
 
 /// Calls `each` for all objects of the kind `K`. A check that is not strict continues without the permission, and gets a warning.
-pub(super) async fn each<K: api::ResourceKind, T: api::Listed>(
+pub(super) async fn each<K: ResourceKind, T: api::Listed>(
     what: &str,
     kube: &kube::Client,
     is_strict: bool,

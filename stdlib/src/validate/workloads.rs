@@ -24,6 +24,8 @@ use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
 
+use crate::api::{self, ResourceKind};
+use crate::args;
 use crate::checks::{Findings, MOST_NAMED};
 use crate::components::installers::is_kubeadm;
 use crate::etcd::snapshot::unprivileged;
@@ -38,12 +40,11 @@ use crate::verb::{
     Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending, record, steady,
     timestamp,
 };
-use crate::workloads::health::controller_status::{self, Workloads};
+use crate::workloads::health::controller_status::{self, ControllerStatuses};
 use crate::workloads::health::{self, WorkloadHealth, crashes};
 use crate::workloads::recovery::all_workloads::judge_all;
 use crate::workloads::wait::WaitOutcome;
 use crate::workloads::{Watch, title};
-use crate::{api, args};
 
 /// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
 pub(crate) struct NoteWorkloads;
@@ -275,7 +276,7 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
 }
 
 /// Returns a baseline in which each workload has all its pods.
-fn complete(cx: &Context, now: &Workloads) -> WorkloadBaseline {
+fn complete(cx: &Context, now: &ControllerStatuses) -> WorkloadBaseline {
     let mut workloads = BTreeMap::new();
     for (name, row) in now {
         workloads.insert(name.clone(), Count { ready: row.count.wanted, ..row.count });
@@ -284,7 +285,7 @@ fn complete(cx: &Context, now: &Workloads) -> WorkloadBaseline {
 }
 
 /// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
-async fn judge(cx: &Context, before: &WorkloadBaseline, now: &Workloads) -> Result<WaitOutcome> {
+async fn judge(cx: &Context, before: &WorkloadBaseline, now: &ControllerStatuses) -> Result<WaitOutcome> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
         return judge_all(watch, cx, before, now, &remark).await;
@@ -398,11 +399,11 @@ fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static
     kinds
 }
 
-async fn list_kind<K: api::ResourceKind>(
+async fn list_kind<K: ResourceKind>(
     kube: &kube::Client,
     kind: &str,
     optional: &[&str],
-) -> Result<Workloads> {
+) -> Result<ControllerStatuses> {
     let all = controller_status::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
     if all.is_none() {
         warn_in_step(format!(
@@ -412,7 +413,7 @@ async fn list_kind<K: api::ResourceKind>(
     Ok(all.unwrap_or_default())
 }
 
-async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Workloads> {
+async fn list(kube: &kube::Client, optional: &[&str]) -> Result<ControllerStatuses> {
     let (deployments, daemons, sets) = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", optional),
         list_kind::<DaemonSet>(kube, "DaemonSet", optional),
@@ -422,7 +423,11 @@ async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Workloads> {
 }
 
 /// Returns findings for the workloads that are worse than before, and the name of the first one.
-fn compare<'w>(cx: &Context, before: &WorkloadBaseline, now: &'w Workloads) -> (Findings, Option<&'w str>) {
+fn compare<'w>(
+    cx: &Context,
+    before: &WorkloadBaseline,
+    now: &'w ControllerStatuses,
+) -> (Findings, Option<&'w str>) {
     let mut findings = Findings::default();
     let mut first = None;
     let mut gone = before.workloads.clone();

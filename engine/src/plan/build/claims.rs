@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use dsl::program::{self, VerbHeader};
+use dsl::program::{self, VerbHeader, VerbKind};
 use dsl::value::Value;
 
 use super::{Draft, Frame, Result};
@@ -33,7 +33,7 @@ impl Draft<'_> {
         {
             let changed = PlanClaim::from(format!("changed({node})"));
             // A restart follows any change of its node, because kup cannot know every file that a service reads.
-            if header.kind == program::VerbKind::Restart {
+            if header.kind == VerbKind::Restart {
                 add(&mut follows, changed.clone());
             }
             add(&mut ensures, changed);

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
-use dsl::program::{self, Block, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam};
+use dsl::program::{
+    self, Block, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam, VerbKind,
+};
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
@@ -281,7 +283,7 @@ impl<'p> Draft<'p> {
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             frame.bind(binding.slot, result);
         }
-        if self.task(step).header.kind == program::VerbKind::Release
+        if self.task(step).header.kind == VerbKind::Release
             && let Some(node) = self.plan.steps.get(first).and_then(|release| release.node.clone())
         {
             self.attach_unfinished(Some(&node), place, frame);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use dsl::program::VerbKind;
 
 use crate::claim::{Name, PlanClaim};
-use crate::component;
+use crate::component::ComponentKind;
 use crate::event::Event;
 use crate::plan::{ScopeId, Step, StepId, Work};
 use crate::problem::Note;
@@ -162,7 +162,7 @@ impl Scheduler {
 
 /// Returns whether a claim is about the version of a single program of Kubernetes, or of its repository.
 fn names_version(claim: &PlanClaim) -> bool {
-    component::ComponentKind::of(claim.name).is_some()
+    ComponentKind::of(claim.name).is_some()
         || matches!(
             claim.parts().0,
             "applied" | "repository" | "kubeadm_installed" | "k3s_installed" | "rke2_installed"

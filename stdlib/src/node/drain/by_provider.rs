@@ -7,9 +7,10 @@ use runtime::action::Context;
 use super::data_loss::Losses;
 use super::filters::sort_pods;
 use super::permissions::Permissions;
+use crate::api::{self, ListSource};
 use crate::args::{NodeGroupArgs, VerbArgs};
+use crate::inventory;
 use crate::verb::Result;
-use crate::{api, inventory};
 
 /// How many nodes are read at the same time.
 const AT_ONCE: usize = 32;
@@ -25,8 +26,7 @@ pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     let mut nodes: Vec<Node> = inventory::cluster(&kube).await?.nodes.into_values().collect();
     nodes.retain(|node| node.group() == group);
-    let reads: Vec<_> =
-        nodes.iter().map(|node| sort_pods(&kube, &node.name, api::ListSource::Cache)).collect();
+    let reads: Vec<_> = nodes.iter().map(|node| sort_pods(&kube, &node.name, ListSource::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
     let permissions = Permissions::of(cx)?.without_waits();

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use super::eviction::EvictionTarget;
 use super::pod_contents::Contents;
-use crate::api::{self, PodObject};
+use crate::api::{self, ListSource, PodObject};
 use crate::pod_owner::PodIdentity;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
@@ -62,7 +62,7 @@ pub(crate) struct DrainedPod {
 pub(crate) async fn pods_on(
     kube: &kube::Client,
     node: &str,
-    source: api::ListSource,
+    source: ListSource,
 ) -> Result<Arc<Vec<DrainedPod>>> {
     api::list_pods(kube, node, source, &PODS).await
 }

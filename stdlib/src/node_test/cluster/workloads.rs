@@ -21,14 +21,16 @@ use crate::health::unready_pod::find_unready;
 use crate::node_test::{Tester, facts};
 use crate::verb::{Result, count};
 use crate::workloads::health::Evidence;
-use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Workloads, list_kind};
+use crate::workloads::health::controller_status::{
+    ControllerStatus, ControllerStatuses, RecordedWorkload, list_kind,
+};
 use crate::workloads::{Watch, title};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;
 
 /// Returns `None` without the permissions.
-pub(super) async fn list(kube: &kube::Client) -> Result<Option<Workloads>> {
+pub(super) async fn list(kube: &kube::Client) -> Result<Option<ControllerStatuses>> {
     let is_optional = true;
     let lists = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", is_optional),
@@ -39,7 +41,7 @@ pub(super) async fn list(kube: &kube::Client) -> Result<Option<Workloads>> {
     Ok(Some(deployments.into_iter().chain(sets).chain(daemons).collect()))
 }
 
-pub(super) fn facts_of(all: &Workloads) -> BTreeMap<String, String> {
+pub(super) fn facts_of(all: &ControllerStatuses) -> BTreeMap<String, String> {
     all.iter().map(|(name, workload)| (name.clone(), workload.fact())).collect()
 }
 
@@ -47,7 +49,7 @@ pub(super) fn facts_of(all: &Workloads) -> BTreeMap<String, String> {
 pub(super) async fn compare(
     cx: &Context,
     before: &BTreeMap<String, String>,
-    now: &Workloads,
+    now: &ControllerStatuses,
     round: &mut Round,
 ) -> Result<()> {
     find_emptied(cx, before, now, round);
@@ -86,7 +88,12 @@ pub(super) async fn compare(
 }
 
 /// Finds the DaemonSets that the run's own manifest or chart has left without a node. Their rollout counts as complete.
-fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Workloads, round: &mut Round) {
+fn find_emptied(
+    cx: &Context,
+    before: &BTreeMap<String, String>,
+    now: &ControllerStatuses,
+    round: &mut Round,
+) {
     let Some(tester) = Tester::of(cx) else { return };
     let addons = tester.notes().cluster.addons.clone();
     let follows_manifest =
@@ -126,7 +133,7 @@ struct Degraded<'w> {
 fn find_degraded<'w>(
     cx: &Context,
     before: &'w BTreeMap<String, String>,
-    now: &'w Workloads,
+    now: &'w ControllerStatuses,
     round: &mut Round,
 ) -> Vec<Degraded<'w>> {
     let watch = Watch::of(cx);

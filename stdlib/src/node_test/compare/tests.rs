@@ -127,7 +127,7 @@ fn only_shows_a_harmless_change() {
 
 #[test]
 fn a_change_that_the_playbook_asks_for_is_no_loss() {
-    let effects = effects::HostEffects::of_line("umount /data");
+    let effects = engine::plan::effects::HostEffects::of_line("umount /data");
     let asked = Asked { kubelet: true, runtime: true, static_pods: true, effects, ..Asked::default() };
     let before = "resource pods 110\nport 2381 etcd\nmount /data xfs\nruntime config_path own";
     let (losses, differences) = compared(before, "resource pods 50\nport\nmount\nruntime", &asked);
@@ -156,7 +156,7 @@ fn a_disk_must_return_if_it_was_mounted_at_the_reboot_or_is_still_in_fstab() {
         ("umount /data", listed, "", "at-boot /data", false),
         ("mount -o remount,ro /data", listed, "", "mount /data xfs, read-only\nat-boot /data enabled", false),
     ] {
-        let asked = Asked { effects: effects::HostEffects::of_line(line), ..Asked::default() };
+        let asked = Asked { effects: engine::plan::effects::HostEffects::of_line(line), ..Asked::default() };
         let baseline = format!("mount /data xfs\n{before}\n{at_reboot}");
         let (losses, _) = compared(&baseline, &format!("mount\n{now}"), &asked);
         assert_eq!(!losses.is_empty(), is_lost, "{line}: {baseline}");

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
-use crate::api;
+use crate::api::{self, ResourceKind};
 use crate::host::hash;
 use crate::verb::Result;
 use crate::workloads::annotations;
@@ -135,15 +135,15 @@ impl ControllerStatus {
 }
 
 /// The workloads by `NAMESPACE/KIND/NAME`.
-pub(crate) type Workloads = BTreeMap<String, ControllerStatus>;
+pub(crate) type ControllerStatuses = BTreeMap<String, ControllerStatus>;
 
 /// Returns `None` without the permission, if the kind `is_optional`.
-pub(crate) async fn list_kind<K: api::ResourceKind>(
+pub(crate) async fn list_kind<K: ResourceKind>(
     kube: &kube::Client,
     kind: &str,
     is_optional: bool,
-) -> Result<Option<Workloads>> {
-    let mut all = Workloads::new();
+) -> Result<Option<ControllerStatuses>> {
+    let mut all = ControllerStatuses::new();
     let add = |object: Object| {
         if object.metadata.deletion_timestamp.is_none() {
             let name = format!("{}/{kind}/{}", api::namespace(&object.metadata), api::name(&object.metadata));

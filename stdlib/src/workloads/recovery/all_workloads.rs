@@ -11,7 +11,7 @@ use runtime::action::Context;
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 use crate::workloads::controller::title;
-use crate::workloads::health::controller_status::Workloads;
+use crate::workloads::health::controller_status::ControllerStatuses;
 use crate::workloads::health::crashes::{refuse_crashes, suspect};
 use crate::workloads::health::{Evidence, Excuse, WorkloadHealth, judge};
 use crate::workloads::wait::obstacle::{WaitObstacle, shortage_in_service};
@@ -28,7 +28,7 @@ pub(crate) async fn judge_all(
     watch: &Watch,
     cx: &Context,
     baseline: &WorkloadBaseline,
-    all: &Workloads,
+    all: &ControllerStatuses,
     remark: &str,
 ) -> Result<WaitOutcome> {
     refuse_crashes(watch).await?;
