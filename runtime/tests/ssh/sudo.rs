@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::join_all;
 use kup_runtime::port::{Command, OnceOutput, Output, Shell, ShellError, Shells};
@@ -209,4 +210,32 @@ async fn the_output_of_the_login_and_of_sudo_is_never_data() {
         shell.fetch(&path, &sshd.path("copy"), None).await.unwrap();
         assert_eq!(fs::read(sshd.path("copy")).unwrap(), b"a\0b");
     }
+}
+
+#[tokio::test]
+async fn sudo_gets_its_password_even_if_the_caller_gives_up() {
+    let Some(sshd) = Sshd::with_sudo(HASH, ASKS) else { return };
+    let shell = sshd.shells_with("config", with(PASSWORD)).on("node");
+    shell.run(&root("true")).await.unwrap();
+    let file = sshd.path("answered");
+    let command = Command { stdin: b"x".to_vec(), ..root(&format!("touch {}", file.display())) };
+    let has_started = || {
+        let mut lines =
+            fs::read_dir("/proc").unwrap().filter_map(|one| fs::read(one.ok()?.path().join("cmdline")).ok());
+        file.exists() || lines.any(|line| String::from_utf8_lossy(&line).contains(file.to_str().unwrap()))
+    };
+    let pause = || tokio::time::sleep(Duration::from_millis(50));
+
+    let mut call = shell.run(&command);
+    while !has_started() && futures::FutureExt::now_or_never(&mut call).is_none() {
+        pause().await;
+    }
+    drop(call);
+
+    let answered = async {
+        while !file.exists() {
+            pause().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), answered).await.expect("sudo has run the command");
 }

@@ -103,7 +103,7 @@ struct SshShell {
     connection: tokio::sync::Mutex<Option<Connection>>,
     logins: LoginGate<Refusal>,
     /// sudo with a password. Without a password, sudo must not ask for one.
-    sudo: Option<Sudo>,
+    sudo: Option<Arc<Sudo>>,
     /// The answer of the first sudo without a password, if it has asked for one. Each further call could count as a failed login.
     first_refusal: OnceLock<Option<RawOutput>>,
     // This field comes after the connection, because the last owner deletes the directory.
@@ -138,7 +138,7 @@ impl Shells for Ssh {
                 channels: Semaphore::new(MAX_CHANNELS),
                 connection: tokio::sync::Mutex::default(),
                 logins: LoginGate::default(),
-                sudo: self.shared.options.passwords.on(ssh),
+                sudo: self.shared.options.passwords.on(ssh).map(Arc::new),
                 first_refusal: OnceLock::new(),
                 shared: self.shared.clone(),
             })
@@ -313,7 +313,11 @@ impl SshShell {
 
     /// Returns whether the login is root. If sudo needs a password to become root, the command runs as root with the
     /// returned sudo.
-    async fn login(&self, open: &Connection, as_root: bool) -> Result<(bool, Option<&Sudo>), ShellError> {
+    async fn login(
+        &self,
+        open: &Connection,
+        as_root: bool,
+    ) -> Result<(bool, Option<&Arc<Sudo>>), ShellError> {
         match (&open.is_root, &self.sudo) {
             (Ok(false), Some(sudo)) if as_root => Ok((true, Some(sudo))),
             (Ok(is_root), _) => Ok((*is_root, None)),
