@@ -248,6 +248,10 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
     let is_late = |changed: &&u64| evidence.is_some_and(|seen| **changed > seen + 60);
     let mut score = score.lock().unwrap();
     *score.entry(result).or_default() += 1;
+    if let Some((_, app, _)) = truth.faults.first().filter(|_| result.starts_with("excluded")) {
+        let is_named = trial.kup.run("status").stdout.contains(&format!("/{app}"));
+        *score.entry("excluded, but `kup status` names the workload").or_default() += u64::from(is_named);
+    }
     *score.entry("nodes changed after the evidence").or_default() +=
         truth.changed.values().filter(is_late).count() as u64;
     if timeline
